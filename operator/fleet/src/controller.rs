@@ -5,6 +5,7 @@
 
 mod addresses;
 mod advice;
+mod autoscale;
 mod back_up;
 mod begin;
 mod cells;
@@ -67,6 +68,7 @@ pub struct Controller<H> {
     watches: Watches,
     addresses: addresses::Addresses,
     advice: advice::Advice,
+    scalers: autoscale::Scalers,
     memory: Memory,
     /// The memory as the home has it.
     remembered: Memory,
@@ -112,6 +114,7 @@ impl<H: Home> Controller<H> {
             watches: Watches::dialling_with(security.dialer.clone()),
             addresses: addresses::Addresses::default(),
             advice: advice::Advice::new(),
+            scalers: autoscale::Scalers::default(),
             remembered: memory.clone(),
             memory,
             published: Vec::new(),
@@ -213,6 +216,7 @@ impl<H: Home> Controller<H> {
                 // The object says something that this round has not read.
                 return Ok(Round { wanted: desired.nodes.len(), ..Round::default() });
             }
+            Box::pin(self.autoscale(&objects, &desired, &statuses)).await;
             self.advise_filling_nodes(&objects, &desired, &statuses);
             self.reports.hear(self.watches.heard());
             let (watches, known) = (&self.watches, self.reports.known());
@@ -382,6 +386,7 @@ impl<H: Home> Controller<H> {
         let mut outcome = Ok(());
         let outage = self.outage(view.desired, view.statuses);
         let mut told = status::told_with(objects, view, outage.as_deref(), self.migrations.history.health.reports());
+        self.scalers.describe(objects, &mut told, view.now);
         if let Some(stored) = secure::cluster(objects) {
             let mut cluster = secure::cluster(&told).unwrap_or(stored).clone();
             self.security.describe(&mut cluster, view.now);

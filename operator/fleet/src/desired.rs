@@ -12,6 +12,7 @@ use thermocline_crds::{Extensible, Kind, Object};
 use thermocline_node_config::{Listen, NodeConfig, RedisConfig, ShardsConfig};
 use thermocline_proto::v1;
 
+use crate::autoscaling;
 use crate::followed;
 use crate::held_tiers;
 use crate::home::{NodeRun, Observed, Placement};
@@ -216,6 +217,7 @@ fn add_pool(
     let pool = &cluster.defaults.under(pool.clone());
     let pool_name = pool.name.as_str();
     let roster = roster::of_pool(&mut memory.rosters, pool_name);
+    let (replicas, grown_tiers) = autoscaling::grown(roster, parts, pool, tiers, placement);
     if !roster.layer.insert(parts.extensions_of(pool).layer).is_active() {
         return desired.nodes.extend(nodes::Pool { parts, cluster, pool, tiers }.nodes(roster, placement));
     }
@@ -229,7 +231,7 @@ fn add_pool(
     }
     let mut policy = render::policy_config(chosen.map(|(_, policy)| *policy), tiers);
     policy.generation = revision::generation(&mut memory.policies, pool_name, format!("{policy:?}"));
-    let settings = tiers.iter().map(|tier| parts.annotated.setting(pool_name, tier)).collect::<Vec<_>>();
+    let settings = grown_tiers.iter().map(|tier| parts.annotated.setting(pool_name, tier)).collect::<Vec<_>>();
     let tiers_generation = revision::generation(&mut memory.tiers, pool_name, format!("{settings:?}"));
     let place = |number| placement.place(&node_name(pool_name, number), number, pool);
     for (node, object) in &parts.nodes {
@@ -240,7 +242,7 @@ fn add_pool(
     let before = roster.clone();
     let misfit = misfit(roster, parts, pool_name, tiers, placement);
     let misfit = |number| misfit.as_ref().filter(|(of, _)| *of == number).map(|(_, why)| why.clone());
-    let nodes = roster.fill(pool.replicas, |number| before.is_offline(number) || misfit(number).is_some());
+    let nodes = roster.fill(replicas, |number| before.is_offline(number) || misfit(number).is_some());
     let nodes: Vec<_> = nodes.into_iter().map(|(number, leaves)| (number, leaves, place(number))).collect();
     let shards = ShardsConfig {
         cluster_id: parts.uids.get(pool.cluster.as_str()).cloned().unwrap_or_default(),
@@ -256,7 +258,7 @@ fn add_pool(
         let config = render::node_config(&NodeSource {
             cluster,
             pool,
-            tiers,
+            tiers: &grown_tiers,
             policy: &policy,
             name: &name,
             shards: &shards,

@@ -45,6 +45,23 @@ impl Place {
     }
 }
 
+/// The volume of a node's tier.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Volume {
+    pub(crate) requested_bytes: u64,
+    pub(crate) capacity_bytes: u64,
+    pub(crate) can_expand: bool,
+}
+
+impl Volume {
+    /// The capacity is less than the request during an expansion.
+    #[must_use]
+    pub const fn new(requested_bytes: u64, capacity_bytes: u64, can_expand: bool) -> Self {
+        Self { requested_bytes, capacity_bytes, can_expand }
+    }
+}
+
 /// Says where nodes are.
 pub trait Placement {
     /// Where a node is, by its name; it is the one with this number of its pool.
@@ -53,6 +70,12 @@ pub trait Placement {
     /// Why the disks that a node has can never be what these tiers declare, so that another node must take its place. `None` where
     /// they are that or can become it, and where it has none.
     fn misfit(&self, _node: &str, _tiers: &[ValidatedTier]) -> Option<String> {
+        None
+    }
+
+    /// The volume of a node's tier. `None` if it has none yet, and where tiers are directories.
+    #[doc(hidden)]
+    fn volume(&self, _node: &str, _tier: &str) -> Option<Volume> {
         None
     }
 

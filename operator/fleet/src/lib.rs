@@ -10,6 +10,7 @@
 //!   is and what to do next), [`held_tiers`] (which tiers may not be taken away), [`status`] (what is told in the objects).
 //! - `last_copy`: whether the shards can do without a node, and which nodes the unavailable ones need. Pure.
 //! - `capacity`: whether a filling node is being relieved, and what else would give it room. Pure.
+//! - `autoscaling`: when a pool grows, and how far it has. Pure.
 //! - [`watch`]: the nodes' Status streams, the only source of figures.
 //! - [`moves`]: the moves that nodes carry out for Migrations.
 //! - [`rebalance`], [`migrations`]: moves between nodes, as the planner sees them and as objects.
@@ -19,6 +20,7 @@
 //! - [`controller`]: the loop that reads, decides, executes and tells.
 //! - [`local`]: the local home: objects as files, nodes as processes on 127.0.0.N.
 
+mod autoscaling;
 mod backups;
 mod begin;
 mod capacity;

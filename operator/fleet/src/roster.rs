@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use thermocline_crds::v1alpha1::Layer;
 
+use crate::autoscaling::Growth;
+
 /// The nodes of a pool.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
@@ -29,6 +31,9 @@ pub struct Roster {
     /// The admin port of this Authority pool. It is part of the cell's membership, so it never changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) admin_port: Option<u16>,
+    /// Set once the pool has had `spec.autoscaling`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) growth: Option<Growth>,
 }
 
 /// The state of the link between the Active layer and its archive.

@@ -53,7 +53,7 @@ fn attention(objects: &[Value]) -> Vec<Value> {
         for condition in object["status"]["conditions"].as_array().into_iter().flatten() {
             let wrong = match text(&condition["type"]) {
                 "Ready" | "Available" | "InForce" => "False",
-                "Degraded" | "MediaDegraded" | "Progressing" => "True",
+                "Degraded" | "MediaDegraded" | "Progressing" | "ScalingLimited" => "True",
                 _ => continue,
             };
             let said = json!({"object": name, "reason": condition["reason"], "message": condition["message"]});

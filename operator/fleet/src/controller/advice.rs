@@ -35,22 +35,25 @@ impl<H: Home> Controller<H> {
         let remedies = capacity::remedies(objects, desired, statuses, (self.clock)());
         let leaves = |node: &String| desired.nodes.get(node).is_some_and(|node| node.leaves);
         let is_outage = self.outage(desired, statuses).is_some();
-        let is_advised = |node: &String| is_outage || remedies.contains_key(node) || leaves(node);
+        let is_advised =
+            |node: &String| is_outage || remedies.contains_key(node) || leaves(node) || self.scalers.paces(node);
         self.advice.retain(|node, (sent, _)| is_advised(node) && remedies.get(node).copied() == *sent);
         for (node, status) in statuses.iter().filter(|(node, _)| is_advised(node)) {
             let Some(uri) = self.watches.heard_at(node) else { continue };
             let remedy = remedies.get(node).copied();
-            let is_urgent = !status.tiers_full.is_empty() || remedy == Some(Remedy::AwaitRelief) || leaves(node);
+            let is_relieved = remedy == Some(Remedy::AwaitRelief) || self.scalers.paces(node);
+            let is_urgent = !status.tiers_full.is_empty() || is_relieved || leaves(node);
             let interval = if is_urgent || is_outage { URGENT_INTERVAL } else { INTERVAL };
             let (_, delivery) = self.advice.entry(node.clone()).or_insert_with(|| (remedy, Periodic::default()));
-            delivery.poll(interval, send(self.security.dialer.clone(), uri, remedy, leaves(node), is_outage));
+            delivery
+                .poll(interval, send(self.security.dialer.clone(), uri, remedy, is_relieved, leaves(node), is_outage));
         }
     }
 }
 
-async fn send(dialer: Dialer, uri: String, remedy: Option<Remedy>, leaves: bool, is_outage: bool) {
+async fn send(dialer: Dialer, uri: String, remedy: Option<Remedy>, is_relieved: bool, leaves: bool, is_outage: bool) {
     let request = v1::AdviseRequest {
-        relief_ms: if remedy == Some(Remedy::AwaitRelief) { RELIEF_MS } else { 0 },
+        relief_ms: if is_relieved { RELIEF_MS } else { 0 },
         remedy: remedy.map_or("", Remedy::message).to_owned(),
         leaving_ms: if leaves { RELIEF_MS } else { 0 },
         outage_ms: if is_outage { RELIEF_MS } else { 0 },

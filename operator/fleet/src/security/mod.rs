@@ -27,7 +27,7 @@ use self::keyring::{Bundles, Keyring};
 use self::rollout::Progress;
 use self::users::Users;
 use crate::chain;
-use crate::home::{Home, Place, Placement, SECURED};
+use crate::home::{Home, Place, Placement, SECURED, Volume};
 
 /// The Secret that Active nodes mount: their certificate and key, the CA certificates, and the users with their password hashes.
 #[must_use]
@@ -268,6 +268,10 @@ impl<P: Placement> Placement for Secured<'_, P> {
 
     fn misfit(&self, node: &str, tiers: &[ValidatedTier]) -> Option<String> {
         self.inner.misfit(node, tiers)
+    }
+
+    fn volume(&self, node: &str, tier: &str) -> Option<Volume> {
+        self.inner.volume(node, tier)
     }
 
     fn layer_host(&self, node: &str) -> Option<String> {

@@ -22,6 +22,7 @@ pub use pruning::missing_annotations;
 pub use quota::QuotaExceeded;
 pub use services::{budget, services, with_redis, with_traffic_distribution};
 pub use surroundings::Surroundings;
+pub(crate) use volumes::volume_of;
 pub use volumes::{ClaimNames, Fate, claims, fate, shortfall};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};

@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use thermocline_crds::quantity::ByteSize;
 use thermocline_crds::v1alpha1::ValidatedTier;
-use thermocline_fleet::home::NodeRun;
+use thermocline_fleet::home::{NodeRun, Volume};
 
 use super::quantity::bytes;
 use super::{Owner, pruning};
@@ -124,6 +124,13 @@ pub fn fate(claim: &PersistentVolumeClaim, tier: &ValidatedTier, grows: impl Fn(
             tier.size
         )),
     }
+}
+
+/// The sizes of a claim. One without a volume will get at least its request.
+pub(crate) fn volume_of(claim: &PersistentVolumeClaim, can_expand: bool) -> Option<Volume> {
+    let requested = bytes(claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?)?;
+    let capacity = claim.status.as_ref().and_then(|status| bytes(status.capacity.as_ref()?.get("storage")?));
+    Some(Volume::new(requested, capacity.unwrap_or(requested), can_expand))
 }
 
 /// Why a volume is smaller than both its request and its tier's `size`.

@@ -2,6 +2,7 @@
 
 mod auxiliary;
 mod error;
+mod growth;
 mod layers;
 mod network;
 mod objects;

@@ -1,7 +1,7 @@
 //! The addresses of a cluster's nodes on Kubernetes.
 
 use thermocline_crds::v1alpha1::{ValidatedPool, ValidatedTier};
-use thermocline_fleet::home::{Place, Placement};
+use thermocline_fleet::home::{Place, Placement, Volume};
 
 use super::KubernetesHome;
 use crate::build::{self, Surroundings};
@@ -15,6 +15,10 @@ impl Placement for KubernetesHome {
 
     fn misfit(&self, node: &str, tiers: &[ValidatedTier]) -> Option<String> {
         self.misfit_of(node, tiers)
+    }
+
+    fn volume(&self, node: &str, tier: &str) -> Option<Volume> {
+        self.tier_volume(node, tier)
     }
 
     fn layer_host(&self, node: &str) -> Option<String> {

@@ -142,7 +142,7 @@ impl KubernetesHome {
         for claim in claims.iter().filter(|_| !cluster.spec.pause) {
             let Some(node) = claim.labels().get(NODE_LABEL) else { continue };
             let pool = pool_of(node).unwrap_or_default();
-            let tiers = tiers.entry(pool.to_owned()).or_insert_with(|| self.tiers_of(node));
+            let tiers = tiers.entry(pool.to_owned()).or_insert_with(|| self.grown_tiers_of(node));
             match self.fate(claim, tiers) {
                 Fate::Grows(size) => self.grow(node, &claim.name_any(), size).await?,
                 Fate::IsClaimedAnew => self.claim_anew(claim).await?,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kube::{Resource, ResourceExt};
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use thermocline_crds::condition::{ConditionType, is_true};
+use thermocline_crds::condition::{CapacityCondition, ConditionType, is_true};
 use thermocline_crds::time_span::TimeSpan;
 use thermocline_crds::v1alpha1::{
     BackupSchedule, Migration, MigrationPhase, MigrationPriority, StorageCluster, StorageNode, StoragePool,
@@ -33,7 +33,7 @@ pub struct Objects {
 /// The figures of all clusters.
 pub struct ClusterFigures {
     objects: Box<dyn Fn() -> Objects + Send + Sync>,
-    descriptions: [Desc; 15],
+    descriptions: [Desc; 16],
 }
 
 /// One set of them, for one answer.
@@ -53,6 +53,7 @@ struct Gauges {
     backups_due: Figure,
     restorable: Figure,
     gaps: Figure,
+    scaling_limited: Figure,
 }
 
 impl ClusterFigures {
@@ -88,8 +89,13 @@ impl Gauges {
             )?,
             nodes: gauge(
                 "thermocline_cluster_nodes",
-                "Nodes of the cluster, by state: wanted (declared by its pools) or serving (Ready).",
+                "Nodes of the cluster, by state: wanted (declared by its pools or added by autoscaling) or serving (Ready).",
                 &["state"],
+            )?,
+            scaling_limited: gauge(
+                "thermocline_pool_scaling_limited",
+                "1 while a StoragePool with autoscaling cannot grow any further, else 0.",
+                &["pool"],
             )?,
             prices: gauge(
                 "thermocline_tier_price_per_gibibyte_month",
@@ -204,7 +210,15 @@ impl Gauges {
                     self.objectives.add(&labels[..3], span.as_duration().as_secs_f64());
                 }
             }
-            let wanted: f64 = pools.at(at).map(|pool| f64::from(pool.spec.replicas)).sum();
+            let mut wanted = 0.0;
+            for pool in pools.at(at) {
+                let mut conditions = pool.status.iter().flat_map(|status| &status.conditions);
+                let scaling = conditions.find(|one| one.type_ == CapacityCondition::ScalingLimited.as_str());
+                let is_limited = scaling.is_some_and(|one| one.status == "True");
+                self.scaling_limited.add(&[at[0], at[1], &pool.name_any()], if is_limited { 1.0 } else { 0.0 });
+                let grown = scaling.and_then(|_| pool.status.as_ref()?.replicas).unwrap_or(0);
+                wanted += grown.max(i64::from(pool.spec.replicas)) as f64;
+            }
             let serves = |node: &&StorageNode| {
                 let status = node.status.as_ref();
                 status.is_some_and(|status| is_true(&status.conditions, ConditionType::Ready, node.metadata.generation))
@@ -249,7 +263,7 @@ impl Gauges {
         }
     }
 
-    fn all(self) -> [Figure; 15] {
+    fn all(self) -> [Figure; 16] {
         let Self {
             ready,
             nodes,
@@ -266,6 +280,7 @@ impl Gauges {
             backups_due,
             restorable,
             gaps,
+            scaling_limited,
         } = self;
         [
             ready,
@@ -283,6 +298,7 @@ impl Gauges {
             backups_due,
             restorable,
             gaps,
+            scaling_limited,
         ]
     }
 }
@@ -433,6 +449,20 @@ mod tests {
         has(r#"thermocline_cluster_urgent_proposals{cluster="demo",namespace="a"} 1"#);
         has(r#"thermocline_node_health_score{cluster="demo",namespace="a",node="main-1",reason="SlowDisk"} 40"#);
         assert_eq!(text.matches("thermocline_node_health_score{").count(), 1, "main-0 has no score");
+    }
+
+    #[test]
+    fn a_grown_pool_reports_its_added_nodes_and_its_limit() {
+        let text = told(|| Objects {
+            clusters: vec![object("{metadata: {name: demo, namespace: a}, spec: {version: 0.1.0}}")],
+            pools: vec![object(
+                "{metadata: {name: main, namespace: a}, spec: {cluster: demo}, status: {replicas: 5, conditions: [{type: ScalingLimited, \
+                 status: 'True', reason: MaximumReached, message: '', lastTransitionTime: '2026-01-01T00:00:00Z'}]}}",
+            )],
+            ..Objects::default()
+        });
+        assert!(text.contains(r#"scaling_limited{cluster="demo",namespace="a",pool="main"} 1"#), "{text}");
+        assert!(text.contains(r#"state="wanted"} 5"#), "{text}");
     }
 
     #[test]
