@@ -507,6 +507,18 @@ tests:
           - exp_labels: {namespace: a, cluster: demo, severity: warning}
             exp_annotations: {summary: 'a/demo: 2 urgent Migrations are waiting for approval', runbook_url: docs/runbooks.md#thermoclineurgentproposalwaiting}
 
+  - name: a pool is at its limits until they are raised
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_pool_scaling_limited{namespace="a",cluster="demo",pool="main"}', values: '1x10 0x10'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: ThermoclineScalingLimited, exp_alerts: []}
+      - eval_time: 8m
+        alertname: ThermoclineScalingLimited
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, pool: main, severity: warning}
+            exp_annotations: {summary: 'a/demo: pool main cannot grow any further', runbook_url: docs/runbooks.md#thermoclinescalinglimited}
+
   - name: two failed Migrations do not fire
     interval: 7m
     input_series:

@@ -74,6 +74,14 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.node }}: found a corrupt SST file, so a disk may be failing'
           runbook_url: docs/runbooks.md#thermoclinecorruptionfound
 
+      - alert: ThermoclineScalingLimited
+        expr: max by (namespace, cluster, pool) (thermocline_pool_scaling_limited) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: pool {{ $labels.pool }} cannot grow any further'
+          runbook_url: docs/runbooks.md#thermoclinescalinglimited
+
       - alert: ThermoclineNodesMissing
         expr: max by (namespace, cluster) (thermocline_cluster_nodes{state="wanted"}) - on (namespace, cluster) max by (namespace, cluster) (thermocline_cluster_nodes{state="serving"}) > 0
         for: 10m

@@ -6,6 +6,7 @@
 
 mod admission;
 mod approval;
+mod autoscaling;
 mod backup;
 mod chart;
 mod documentation;

@@ -2,6 +2,7 @@
 //!
 //! The load goes through the Redis port, whose client retries nothing and so hides no refusal.
 
+mod autoscaling;
 mod growth;
 mod health;
 mod repair;
