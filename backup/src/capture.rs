@@ -107,10 +107,10 @@ impl Exporter<'_> {
         let request = v1::ExportShardRequest { header: header(self.description), start: range.start.clone() };
         let send = |mut client: Client, request| async move { client.export_shard(request).await };
         let mut stream = self.cluster.call(ATTEMPT, request, send).await.map_err(Failure::Permanent)?;
-        let (mut received, mut position) = (0, None);
+        let (mut received, mut position, failovers) = (0, None, self.cluster.failovers());
         loop {
             let next = async { stream.message().await?.ok_or_else(|| Status::unavailable("the node has stopped")) };
-            let mut message = in_time(next).await.map_err(|status| self.cluster.failed(ATTEMPT, status))?;
+            let mut message = in_time(next).await.map_err(|status| self.cluster.failed(failovers, ATTEMPT, status))?;
             if position.is_none() {
                 position = Some(message.position);
                 let shard = range.start.clone()..clip(&message.shard_end, &range.end);

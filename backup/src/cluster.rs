@@ -19,8 +19,8 @@ pub(crate) type Client = BackupsClient<Authenticated>;
 
 /// The source of a backup, or the target of a restore.
 pub struct Cluster {
-    nodes: Box<dyn Fn() -> Vec<Authenticated> + Send + Sync>,
-    /// The number of failed calls, which selects the node, and the connection to it.
+    pub(crate) nodes: Box<dyn Fn() -> Vec<Authenticated> + Send + Sync>,
+    /// The number of failovers, which selects the node, and the connection to it.
     current: Mutex<(usize, Option<Authenticated>)>,
     pub(crate) monitor: Monitor,
 }
@@ -124,8 +124,9 @@ impl Cluster {
         Sent: Future<Output = Result<Response<T>, Status>>,
     {
         let once = || async {
+            let failovers = self.failovers();
             let response = in_time(async { send(self.channel()?, request.clone()).await }).await;
-            response.map(Response::into_inner).map_err(|status| self.failed(attempt, status))
+            response.map(Response::into_inner).map_err(|status| self.failed(failovers, attempt, status))
         };
         Box::pin(self.monitor.retry(once)).await
     }
@@ -139,21 +140,33 @@ impl Cluster {
         channel.clone().ok_or_else(|| Status::unavailable("no node is reachable"))
     }
 
-    pub(crate) fn failed(&self, attempt: &'static str, status: Status) -> Failure {
+    pub(crate) fn failovers(&self) -> usize {
+        self.current.lock().0
+    }
+
+    /// `failovers` is from the start of the call, so that concurrent calls to a dead node cause only one.
+    pub(crate) fn failed(&self, failovers: usize, attempt: &'static str, status: Status) -> Failure {
         let mut current = self.current.lock();
-        *current = (current.0 + 1, None);
-        let error = |status| Error::Cluster { attempt, status: Box::new(status) };
-        match status.code() {
-            Code::Unimplemented => Failure::Permanent(error(Status::unimplemented(
-                "a node is standalone, or runs a version without backups",
-            ))),
-            Code::InvalidArgument
-            | Code::FailedPrecondition
-            | Code::PermissionDenied
-            | Code::Unauthenticated
-            | Code::DataLoss => Failure::Permanent(error(status)),
-            _ => Failure::Transient(error(status)),
+        if current.0 == failovers {
+            *current = (failovers + 1, None);
         }
+        failure(attempt, status)
+    }
+}
+
+/// Decides whether a call may be retried.
+pub(crate) fn failure(attempt: &'static str, status: Status) -> Failure {
+    let error = |status| Error::Cluster { attempt, status: Box::new(status) };
+    match status.code() {
+        Code::Unimplemented => {
+            Failure::Permanent(error(Status::unimplemented("a node is standalone, or runs a version without backups")))
+        }
+        Code::InvalidArgument
+        | Code::FailedPrecondition
+        | Code::PermissionDenied
+        | Code::Unauthenticated
+        | Code::DataLoss => Failure::Permanent(error(status)),
+        _ => Failure::Transient(error(status)),
     }
 }
 
