@@ -20,6 +20,8 @@ use crate::{chunk, ranges};
 const BLOCK_BYTES: u64 = 256 << 10;
 /// Only the volumes are writable in a node's pod, where `thermoctl` also runs.
 const NODE_VOLUME: &str = "/data/root";
+/// The share of the file system that must stay free. The kubelet does not see anonymous files, and would evict other pods.
+const RESERVE_VARIABLE: &str = "THERMOCLINE_SCRATCH_RESERVE_PERCENT";
 
 #[derive(Clone, PartialEq, Message)]
 struct Block {
@@ -63,6 +65,11 @@ impl ScratchFile {
         let file = Arc::clone(&self.file);
         let write = move || {
             let Sealed { reference, bytes } = seal(&Block { records });
+            if let Some(percent) = std::env::var_os(RESERVE_VARIABLE) {
+                let device = rustix::fs::fstatvfs(&*file)?;
+                let free = device.f_bavail.saturating_mul(device.f_frsize).saturating_sub(reference.size);
+                check_reserve(&percent.to_string_lossy(), free, device.f_blocks.saturating_mul(device.f_frsize))?;
+            }
             file.write_all_at(&bytes, offset).map(|()| reference)
         };
         let object = blocking(write).await?;
@@ -88,6 +95,20 @@ fn create() -> io::Result<File> {
     })
 }
 
+fn check_reserve(percent: &str, free_bytes: u64, total_bytes: u64) -> io::Result<()> {
+    let Ok(reserve @ 0..=99) = percent.parse::<u64>() else {
+        let problem = format!("{RESERVE_VARIABLE} is {percent:?}, and must be a number from 0 to 99");
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
+    };
+    if free_bytes >= total_bytes / 100 * reserve {
+        return Ok(());
+    }
+    let problem = format!(
+        "under {reserve} % of its file system would stay free; for the operator, set the Helm value scratch.volume"
+    );
+    Err(io::Error::new(io::ErrorKind::StorageFull, problem))
+}
+
 fn read_block(file: &File, block: BlockRef) -> io::Result<Vec<TieredRecord>> {
     let mut bytes = vec![0_u8; block.object.size as usize];
     file.read_exact_at(&mut bytes, block.offset)?;
@@ -97,4 +118,19 @@ fn read_block(file: &File, block: BlockRef) -> io::Result<Vec<TieredRecord>> {
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T> {
     spawn_blocking(work).await?.map_err(Error::Scratch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_into_the_reserve_is_refused_with_advice() {
+        check_reserve("15", 150, 1000).unwrap();
+        check_reserve("0", 0, 1000).unwrap();
+        assert!(check_reserve("15", 149, 1000).unwrap_err().to_string().contains("scratch.volume"));
+        for invalid in ["", "100", "-1", "15%"] {
+            assert_eq!(check_reserve(invalid, 1000, 1000).unwrap_err().kind(), io::ErrorKind::InvalidInput);
+        }
+    }
 }

@@ -117,6 +117,12 @@ fixedUser: auto
 # writable by the operator's user, and ReadWriteMany if the operator's pods can run on different nodes.
 backupClaim: ""
 
+scratch:
+  # Volume source for the operator's temporary files, such as `ephemeral`. If empty, an `emptyDir` on the host's disk.
+  volume: {}
+  # Percentage of that volume's file system that must stay free. A backup or a restore fails instead of using it.
+  reservePercent: 15
+
 webIdentity:
   # S3 URLs under which each namespace may use the operator's IAM role, such as `shop: [s3://my-bucket/shop]`.
   repositories: {}

@@ -39,7 +39,7 @@ runAsNonRoot: true
 {{- if $fixed }}
 runAsUser: 65532
 runAsGroup: 65532
-{{- if .Values.backupClaim }}
+{{- if or .Values.backupClaim (.Values.scratch).volume }}
 fsGroup: 65532
 fsGroupChangePolicy: OnRootMismatch
 {{- end }}

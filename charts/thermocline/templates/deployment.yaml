@@ -46,6 +46,8 @@ spec:
             # With a glibc arena for each thread, two backups can exceed the default memory limit.
             - name: MALLOC_ARENA_MAX
               value: "1"
+            - name: THERMOCLINE_SCRATCH_RESERVE_PERCENT
+              value: {{ dig "reservePercent" 15 (.Values.scratch | default dict) | quote }}
             {{- if eq .Values.scope.kind "Namespace" }}
             - name: THERMOCLINE_OPERATOR_NAMESPACE
               value: {{ include "thermocline.namespace" . }}
@@ -80,7 +82,11 @@ spec:
       volumes:
         # Backups and restores sort changes here.
         - name: scratch
+          {{- with (.Values.scratch).volume }}
+          {{- toYaml . | nindent 10 }}
+          {{- else }}
           emptyDir: {}
+          {{- end }}
       {{- with .Values.backupClaim }}
         - name: backups
           persistentVolumeClaim: {claimName: {{ . | quote }}}
