@@ -14,6 +14,7 @@ use crate::error::{Error, Result, chain, unless_damaged};
 use crate::format::OBJECTS;
 use crate::lock::{Lock, Mode};
 use crate::manifest::{BackupName, CutRef, Manifest, Overlay, Shard, Summary};
+use crate::previous::Previous;
 use crate::progress::Progress;
 use crate::ranges;
 use crate::repository::{MAX_MANIFEST_BYTES, Repository};
@@ -78,7 +79,7 @@ impl Run<'_> {
     /// The backup of an earlier attempt of this request.
     async fn existing(&self) -> Result<Option<Summary>> {
         let (name, location) = (&self.request.name, &self.repository.store.location);
-        match self.repository.manifest(name).await {
+        match self.repository.manifest_root(name).await {
             Ok(manifest) if manifest.summary.id == self.request.id => Ok(Some(manifest.summary)),
             Ok(_) => Err(Error::Refused(format!("{location} already has a backup {name}; choose another name"))),
             Err(Error::NoBackup(_)) => Ok(None),
@@ -146,7 +147,8 @@ impl Run<'_> {
     async fn copy(&self, writer: &ShardWriter, previous: Vec<Shard>, clock: fn() -> Timestamp) -> Result<Manifest> {
         let BackupRequest { name, id, schedule, .. } = self.request.clone();
         let (started_at, (sender, pieces)) = (clock(), mpsc::channel(0));
-        let writing = writer.write_shards(previous, pieces.map(Ok).boxed());
+        let previous = Previous::new(self.repository, previous);
+        let writing = writer.write_shards(&previous, pieces.map(Ok).boxed());
         let ((cut, overlay), (shards, bytes)) = try_join(self.read(writer, sender), writing).await?;
         let summary = Summary {
             name,
@@ -156,7 +158,7 @@ impl Run<'_> {
             started_at,
             completed_at: clock(),
             consistent_at: cut.as_ref().and_then(|cut| Timestamp::from_millisecond(cut.time_ms.cast_signed()).ok()),
-            records: shards.iter().flat_map(|shard| &shard.pages).map(|page| page.records).sum(),
+            records: shards.iter().map(Shard::records).sum(),
             bytes,
             uploaded_bytes: self.repository.store.monitor.progress().uploaded_bytes,
         };

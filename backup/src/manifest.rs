@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use jiff::Timestamp;
+use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use thermocline_proto::v1;
@@ -14,6 +15,8 @@ use crate::format::{ObjectRef, hex, sha256, unhex};
 const FORMAT: u32 = 1;
 /// A build that would ignore the overlay refuses this version.
 const FORMAT_WITH_OVERLAY: u32 = 2;
+/// A build that would take a shard with a page list for empty refuses this version.
+const FORMAT_WITH_PAGE_LISTS: u32 = 3;
 pub(crate) const MANIFESTS: &str = "backups";
 
 /// The name of a backup within its repository.
@@ -139,22 +142,52 @@ pub(crate) struct Overlay {
 }
 
 /// A key range from one snapshot.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Shard {
     /// In hex, exclusive.
     pub end_key: String,
     pub highest_version: u64,
     pub heat: ObjectRef,
+    /// Empty if there is a `page_list`.
+    pub pages: Vec<PageRef>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page_list: Option<PageListRef>,
+}
+
+impl Shard {
+    pub(crate) fn records(&self) -> u64 {
+        self.page_list.as_ref().map_or_else(|| self.pages.iter().map(|page| page.records).sum(), |list| list.records)
+    }
+
+    /// The heat digest and the page list.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        std::iter::once(&self.heat).chain(self.page_list.as_ref().map(|list| &list.object))
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PageRef {
+    #[prost(message, required, tag = "1")]
+    pub object: ObjectRef,
+    /// In hex.
+    #[prost(string, tag = "2")]
+    pub last_key: String,
+    #[prost(uint64, tag = "3")]
+    pub records: u64,
+}
+
+/// A shard's pages as an object, which keeps the manifest of a large backup small.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct PageList {
+    #[prost(message, repeated, tag = "1")]
     pub pages: Vec<PageRef>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct PageRef {
+pub(crate) struct PageListRef {
     pub object: ObjectRef,
-    /// In hex.
-    pub last_key: String,
     pub records: u64,
 }
 
@@ -174,7 +207,13 @@ struct Envelope {
 impl Manifest {
     pub(crate) fn encode(&self) -> Result<Vec<u8>> {
         let backup = to_raw_value(self)?;
-        let format = if self.overlay.is_some() { FORMAT_WITH_OVERLAY } else { FORMAT };
+        let format = if self.shards.iter().any(|shard| shard.page_list.is_some()) {
+            FORMAT_WITH_PAGE_LISTS
+        } else if self.overlay.is_some() {
+            FORMAT_WITH_OVERLAY
+        } else {
+            FORMAT
+        };
         Ok(serde_json::to_vec(&Envelope { format, sha256: sha256(backup.get().as_bytes()), backup })?)
     }
 
@@ -183,9 +222,9 @@ impl Manifest {
         let damaged = |problem: String| Error::Damaged { object: object.to_owned(), problem };
         let malformed = |error: serde_json::Error| damaged(error.to_string());
         let Versioned { format } = serde_json::from_slice(bytes).map_err(malformed)?;
-        if !(FORMAT..=FORMAT_WITH_OVERLAY).contains(&format) {
+        if !(FORMAT..=FORMAT_WITH_PAGE_LISTS).contains(&format) {
             return Err(Error::Refused(format!(
-                "{object} has format version {format}, and this build reads up to version {FORMAT_WITH_OVERLAY}; use a newer build"
+                "{object} has format version {format}, and this build reads up to version {FORMAT_WITH_PAGE_LISTS}; use a newer build"
             )));
         }
         let envelope: Envelope = serde_json::from_slice(bytes).map_err(malformed)?;
@@ -193,11 +232,5 @@ impl Manifest {
             return Err(damaged("its SHA-256 checksum does not match".to_owned()));
         }
         serde_json::from_str(envelope.backup.get()).map_err(malformed)
-    }
-
-    /// The pages of the shards, and then those of the overlay.
-    pub(crate) fn into_pages(self) -> Vec<PageRef> {
-        let overlay = self.overlay.into_iter().flat_map(|overlay| [overlay.deleted_ranges, overlay.changes]);
-        self.shards.into_iter().map(|shard| shard.pages).chain(overlay).flatten().collect()
     }
 }

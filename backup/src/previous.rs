@@ -1,6 +1,6 @@
 //! The previous backup's index, downloaded ahead of the chunks that are compared with it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -9,31 +9,61 @@ use tokio::sync::OnceCell;
 
 use crate::error::{Result, unless_damaged};
 use crate::format::{ChunkRef, ObjectRef, PAGE_WINDOW_BYTES, Page, hex, page_weight};
-use crate::manifest::PageRef;
+use crate::manifest::{PageRef, Shard};
 use crate::repository::Repository;
 
 const MAX_PAGES_AHEAD: usize = 16;
 
-pub(crate) struct PreviousIndex {
+/// The shards of the previous backup. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Previous {
     repository: Repository,
+    shards: Arc<[Shard]>,
+}
+
+impl Previous {
+    pub(crate) fn new(repository: &Repository, shards: Vec<Shard>) -> Self {
+        Self { repository: repository.clone(), shards: shards.into() }
+    }
+
+    /// The objects that the manifest itself names.
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        let pages = self.shards.iter().flat_map(|shard| &shard.pages).map(|page| &page.object);
+        self.shards.iter().flat_map(|shard| shard.objects()).chain(pages).map(|object| object.sha256.clone()).collect()
+    }
+
+    fn shard_number(&self, hex_key: &str) -> usize {
+        self.shards.partition_point(|shard| shard.end_key.as_str() <= hex_key)
+    }
+}
+
+pub(crate) struct PreviousIndex {
+    previous: Previous,
+    /// The number of the shard that has `pages`.
+    shard: Option<usize>,
     pages: Vec<PageRef>,
     /// The current page and the next ones by number, each with its download.
     window: BTreeMap<usize, (Arc<PreviousPage>, RemoteHandle<()>)>,
 }
 
 impl PreviousIndex {
-    pub(crate) fn new(repository: &Repository, pages: Vec<PageRef>) -> Self {
-        let mut index = Self { repository: repository.clone(), pages, window: BTreeMap::new() };
-        index.prefetch_from(0);
-        index
+    pub(crate) const fn new(previous: Previous) -> Self {
+        Self { previous, shard: None, pages: Vec::new(), window: BTreeMap::new() }
     }
 
     /// The page in which a key would be.
-    pub(crate) fn page_of(&mut self, key: &[u8]) -> Option<Arc<PreviousPage>> {
+    pub(crate) async fn page_of(&mut self, key: &[u8]) -> Result<Option<Arc<PreviousPage>>> {
         let key = hex(key);
+        let number = self.previous.shard_number(&key);
+        let Some(shard) = self.previous.shards.get(number) else { return Ok(None) };
+        if self.shard != Some(number) {
+            self.pages = unless_damaged(self.previous.repository.pages_of(shard).await)?.unwrap_or_default();
+            self.shard = Some(number);
+            self.window.clear();
+        }
         let number = self.pages.partition_point(|page| page.last_key < key);
         self.prefetch_from(number);
-        self.window.get(&number).map(|(page, _)| Arc::clone(page))
+        Ok(self.window.get(&number).map(|(page, _)| Arc::clone(page)))
     }
 
     fn prefetch_from(&mut self, first: usize) {
@@ -43,7 +73,10 @@ impl PreviousIndex {
             if bytes > PAGE_WINDOW_BYTES && number > first + 1 {
                 break;
             }
-            self.window.insert(number, old.remove(&number).unwrap_or_else(|| prefetch(&self.repository, &page.object)));
+            self.window.insert(
+                number,
+                old.remove(&number).unwrap_or_else(|| prefetch(&self.previous.repository, &page.object)),
+            );
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join;
+use futures::future::{try_join, try_join_all};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
@@ -14,9 +14,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
-use crate::format::{self, Chunk, ChunkRef, MAX_OBJECT_BYTES, ObjectRef, Record, Sealed};
+use crate::format::{self, Chunk, ChunkRef, MAX_OBJECT_BYTES, ObjectRef, Page, Record, Sealed};
 use crate::location::{Location, S3Access};
-use crate::manifest::{BackupName, MANIFESTS, Manifest, Summary};
+use crate::manifest::{BackupName, MANIFESTS, Manifest, PageList, PageRef, Shard, Summary};
 use crate::progress::Monitor;
 use crate::store::Store;
 use crate::window::{WINDOW_BYTES, windowed_by};
@@ -24,6 +24,7 @@ use crate::{chunk, pin};
 
 pub(crate) const MAX_MANIFEST_BYTES: u64 = 64 << 20;
 const MANIFEST_WINDOW_BYTES: u64 = 8 << 20;
+pub(crate) const PAGE_LISTS_AT_ONCE: usize = 32;
 /// Each has a thread, and several copies of its chunk.
 const WORKERS: usize = 3;
 const MIN_WINDOW_BYTES: u64 = 3 << 20;
@@ -100,14 +101,16 @@ impl Repository {
         Ok(listing)
     }
 
-    /// Skips those that are deleted meanwhile, and continues after an error.
+    /// The root of each manifest. Skips those that are deleted meanwhile, and continues after an error.
     pub(crate) async fn manifests(&self) -> Result<BoxStream<'static, Result<Manifest>>> {
         let mut jobs = Vec::new();
         for object in self.store.list(MANIFESTS).await?.objects {
             let name =
                 object.location.filename().and_then(|file| file.strip_suffix(".json")?.parse::<BackupName>().ok());
             let repository = self.clone();
-            jobs.extend(name.map(|name| Ok((object.size, async move { repository.manifest(&name).await }.boxed()))));
+            jobs.extend(
+                name.map(|name| Ok((object.size, async move { repository.manifest_root(&name).await }.boxed()))),
+            );
         }
         let manifests = windowed_by(MANIFEST_WINDOW_BYTES, stream::iter(jobs));
         Ok(manifests.filter(|manifest| std::future::ready(!matches!(manifest, Err(Error::NoBackup(_))))).boxed())
@@ -127,7 +130,32 @@ impl Repository {
         Error::NoBackup(format!("there is no complete backup {name}: {} is missing", self.store.url(&name.path())))
     }
 
+    /// With the pages of every shard.
     pub(crate) async fn manifest(&self, name: &BackupName) -> Result<Manifest> {
+        let mut manifest = self.manifest_root(name).await?;
+        for shards in manifest.shards.chunks_mut(PAGE_LISTS_AT_ONCE) {
+            let lists = self.pages_of_each(shards).await?;
+            for (shard, pages) in shards.iter_mut().zip(lists) {
+                (shard.pages, shard.page_list) = (pages, None);
+            }
+        }
+        Ok(manifest)
+    }
+
+    pub(crate) async fn pages_of(&self, shard: &Shard) -> Result<Vec<PageRef>> {
+        match &shard.page_list {
+            Some(list) => Ok(self.read::<PageList>(&list.object).await?.pages),
+            None => Ok(shard.pages.clone()),
+        }
+    }
+
+    pub(crate) async fn pages_of_each(&self, shards: &[Shard]) -> Result<Vec<Vec<PageRef>>> {
+        let reads: Vec<_> = shards.iter().map(|shard| self.pages_of(shard).boxed()).collect();
+        try_join_all(reads).await
+    }
+
+    /// Reads no page list.
+    pub(crate) async fn manifest_root(&self, name: &BackupName) -> Result<Manifest> {
         let bytes = match self.store.get(&name.path(), MAX_MANIFEST_BYTES).await {
             Err(Error::Missing(_)) => return Err(self.no_backup(name)),
             bytes => bytes?,
@@ -181,6 +209,15 @@ impl Repository {
     pub(crate) async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         let _worker = self.workers.acquire().await;
         Ok(spawn_blocking(work).await?)
+    }
+
+    pub(crate) fn read_pages(&self, pages: Vec<PageRef>) -> BoxStream<'static, Result<Page>> {
+        let repository = self.clone();
+        let jobs = stream::iter(pages).map(move |page| {
+            let repository = repository.clone();
+            Ok((format::page_weight(page.records), async move { repository.read::<Page>(&page.object).await }))
+        });
+        windowed_by(format::PAGE_WINDOW_BYTES, jobs)
     }
 
     pub(crate) async fn read_chunk(&self, chunk: ChunkRef) -> Result<Vec<TieredRecord>> {

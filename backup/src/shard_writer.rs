@@ -6,28 +6,34 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use prost::Message;
 use thermocline_proto::v1::{ExportEnd, TieredRecord};
+use tokio::sync::Mutex;
 
 use crate::capture::Piece;
 use crate::chunk::{self, Chunker};
 use crate::error::{Result, unless_damaged};
 use crate::format::{
-    Chunk, ChunkRef, ObjectRef, PAGE_WINDOW_BYTES, Page, Record, Sealed, decode, hex, page_weight, seal, unseal,
+    Chunk, ChunkRef, MAX_OBJECT_BYTES, ObjectRef, PAGE_WINDOW_BYTES, Page, Record, Sealed, decode, hex, page_weight,
+    seal, unseal,
 };
-use crate::manifest::{Overlay, PageRef, Shard};
+use crate::manifest::{Overlay, PageList, PageListRef, PageRef, Shard};
 use crate::merge::Batches;
-use crate::previous::{PreviousIndex, PreviousPage};
+use crate::previous::{Previous, PreviousIndex, PreviousPage};
 use crate::ranges;
 use crate::repository::Repository;
 use crate::sorter::Sorted;
 use crate::window::{Budget, Reservation, windowed, windowed_by};
 
 const CHUNKS_PER_PAGE: usize = 64;
+/// After so many bytes of page references, each further shard gets a page list.
+const MAX_INLINE_BYTES: usize = 4 << 20;
 /// A patch is used if the whole chunk is at least this many times as large.
 const PATCH_GAIN: u64 = 2;
 /// A smaller patch is uploaded without a lookup, which would take as long.
@@ -44,6 +50,8 @@ pub(crate) struct ShardWriter {
     /// The names of the previous backup's index pages and heat digests.
     known: Arc<BTreeSet<String>>,
     budget: Budget,
+    /// The size of the page references of all shards so far.
+    reference_bytes: Arc<AtomicUsize>,
 }
 
 impl ShardWriter {
@@ -53,20 +61,18 @@ impl ShardWriter {
             may_exist,
             known: Arc::default(),
             budget: Budget::new(repository.window_bytes()),
+            reference_bytes: Arc::default(),
         }
     }
 
-    /// Returns the shards, and the size of their keys and values. `previous` has the previous backup's shards.
+    /// Returns the shards, and the size of their keys and values.
     pub(crate) async fn write_shards(
         &self,
-        previous: Vec<Shard>,
+        previous: &Previous,
         pieces: Pieces<Vec<TieredRecord>, ExportEnd>,
     ) -> Result<(Vec<Shard>, u64)> {
-        let mut known: BTreeSet<String> = previous.iter().map(|shard| shard.heat.sha256.clone()).collect();
-        let previous: Vec<PageRef> = previous.into_iter().flat_map(|shard| shard.pages).collect();
-        known.extend(previous.iter().map(|page| page.object.sha256.clone()));
-        let writer = Self { known: Arc::new(known), ..self.clone() };
-        let mut stored = writer.store_pages(writer.store_chunks(previous, pieces));
+        let writer = Self { known: Arc::new(previous.names()), ..self.clone() };
+        let mut stored = writer.store_pages(writer.store_chunks(previous.clone(), pieces));
         let mut shards = BTreeMap::<Bytes, (Shard, u64)>::new();
         let (mut start, mut pages, mut bytes) = (Bytes::new(), Vec::new(), 0);
         while let Some(piece) = stored.try_next().await? {
@@ -80,12 +86,27 @@ impl ShardWriter {
                     bytes += size;
                 }
                 Piece::End(shard) => {
-                    shards.insert(start.clone(), (Shard { pages: std::mem::take(&mut pages), ..shard }, bytes));
+                    let shard = writer.attach(shard, std::mem::take(&mut pages)).await?;
+                    shards.insert(start.clone(), (shard, bytes));
                 }
             }
         }
         let (shards, sizes): (Vec<Shard>, Vec<u64>) = shards.into_values().unzip();
         Ok((shards, sizes.iter().sum()))
+    }
+
+    /// Gives a shard its pages: inline while the backup is small, because earlier releases read only those.
+    pub(crate) async fn attach(&self, shard: Shard, pages: Vec<PageRef>) -> Result<Shard> {
+        let list = PageList { pages };
+        let size = list.encoded_len();
+        // An oversized object could not be read. The margin is for what compression may add.
+        let is_oversized = size as u64 > MAX_OBJECT_BYTES / 2;
+        if self.reference_bytes.fetch_add(size, Ordering::Relaxed) + size <= MAX_INLINE_BYTES || is_oversized {
+            return Ok(Shard { pages: list.pages, ..shard });
+        }
+        let records: u64 = list.pages.iter().map(|page| page.records).sum();
+        let object = Box::pin(self.store_metadata(seal(&list))).await?;
+        Ok(Shard { page_list: Some(PageListRef { object, records }), ..shard })
     }
 
     /// `None` if nothing has changed.
@@ -103,7 +124,8 @@ impl ShardWriter {
     async fn write_run(&self, batches: Batches) -> Result<Vec<PageRef>> {
         // Any piece but data ends the last chunk and page.
         let pieces = batches.map_ok(Piece::Data).chain(stream::iter([Ok(Piece::Begin(ranges::all()))])).boxed();
-        let (mut stored, mut pages) = (self.store_pages(self.store_chunks(Vec::new(), pieces)), Vec::new());
+        let previous = Previous::new(&self.repository, Vec::new());
+        let (mut stored, mut pages) = (self.store_pages(self.store_chunks(previous, pieces)), Vec::new());
         while let Some(piece) = stored.try_next().await? {
             if let Piece::Data((page, _)) = piece {
                 pages.push(page);
@@ -114,11 +136,11 @@ impl ShardWriter {
 
     fn store_chunks(
         &self,
-        previous: Vec<PageRef>,
+        previous: Previous,
         pieces: Pieces<Vec<TieredRecord>, ExportEnd>,
     ) -> Pieces<ChunkRef, Shard> {
         let (writer, mut chunker) = (self.clone(), Chunker::default());
-        let mut previous = PreviousIndex::new(&self.repository, previous);
+        let index = Arc::new(Mutex::new(PreviousIndex::new(previous)));
         let jobs = pieces.map_ok(move |mut piece| {
             let chunks: Vec<Vec<TieredRecord>> = match &mut piece {
                 Piece::Data(records) => records.drain(..).filter_map(|record| chunker.push(record)).collect(),
@@ -126,8 +148,7 @@ impl ShardWriter {
             };
             let mut jobs = Vec::new();
             for records in chunks {
-                let page = previous.page_of(middle_key(&records));
-                jobs.push(writer.clone().admit_chunk(records, page).boxed());
+                jobs.push(writer.clone().admit_chunk(records, Arc::clone(&index)).boxed());
             }
             let boundary: Option<Job<ChunkRef>> = match piece {
                 Piece::Begin(range) => Some(pass(Piece::Begin(range))),
@@ -140,7 +161,8 @@ impl ShardWriter {
     }
 
     /// Waits for the memory of the chunk and of its predecessor.
-    async fn admit_chunk(self, records: Vec<TieredRecord>, previous: Option<Arc<PreviousPage>>) -> Job<ChunkRef> {
+    async fn admit_chunk(self, records: Vec<TieredRecord>, index: Arc<Mutex<PreviousIndex>>) -> Job<ChunkRef> {
+        let previous = index.lock().await.page_of(middle_key(&records)).await?;
         let weight: u64 = records.iter().map(chunk::weight).sum();
         let memory = self.budget.clone().reserve(2 * weight).await;
         Ok((0, self.store_chunk(records, previous, memory).map_ok(Piece::Data).boxed()))
@@ -172,7 +194,7 @@ impl ShardWriter {
     /// Returns the shard without its pages.
     async fn store_heat(self, end: ExportEnd) -> Result<Shard> {
         let heat = self.store_metadata(seal(&end.heat)).await?;
-        Ok(Shard { end_key: hex(&end.next_key), highest_version: end.highest_version, heat, pages: Vec::new() })
+        Ok(Shard { end_key: hex(&end.next_key), highest_version: end.highest_version, heat, ..Shard::default() })
     }
 
     /// Also returns the size of the page's keys and values.

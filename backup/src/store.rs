@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt};
 use thermocline_security::HandshakeError;
@@ -115,6 +116,26 @@ impl Store {
     pub(crate) async fn list(&self, path: &str) -> Result<ListResult> {
         let at = &Path::from(path);
         self.request("list", path, || self.client.list_with_delimiter(Some(at))).await
+    }
+
+    /// Up to `limit` matching objects at any depth under a directory. The others take no memory.
+    pub(crate) async fn find(
+        &self,
+        directory: &Path,
+        limit: usize,
+        matches: &(impl Fn(&ObjectMeta) -> bool + Sync),
+    ) -> Result<Vec<ObjectMeta>> {
+        let list = || async move {
+            let (mut objects, mut matching) = (self.client.list(Some(directory)), Vec::new());
+            while matching.len() < limit {
+                let Some(object) = objects.try_next().await? else { break };
+                if matches(&object) {
+                    matching.push(object);
+                }
+            }
+            Ok::<_, object_store::Error>(matching)
+        };
+        self.request("list", directory.as_ref(), list).await
     }
 
     async fn request<T, Sent>(&self, attempt: &'static str, path: &str, send: impl Fn() -> Sent) -> Result<T>

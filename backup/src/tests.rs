@@ -13,11 +13,13 @@ use crate::capture::Piece;
 use crate::image::Image;
 use crate::lock::{Lock, Mode};
 use crate::manifest::{Manifest, Shard};
+use crate::previous::Previous;
 use crate::shard_writer::ShardWriter;
 use crate::*;
 
 mod catch_up;
 mod glacier;
+mod large;
 mod overlay;
 
 type Records = BTreeMap<u64, TieredRecord>;
@@ -62,7 +64,8 @@ async fn write(repository: &Repository, number: i64, previous: Vec<Shard>, recor
     let end = ExportEnd { heat: "heat".into(), next_key: ranges::all().end, ..ExportEnd::default() };
     let pieces: [Piece; 2] = [Piece::Data(records.values().cloned().collect()), Piece::End(end)];
     let writer = ShardWriter::new(repository, true);
-    let (shards, _) = writer.write_shards(previous, stream::iter(pieces).map(Ok).boxed()).await.unwrap();
+    let (shards, _) =
+        writer.write_shards(&Previous::new(repository, previous), stream::iter(pieces).map(Ok).boxed()).await.unwrap();
     Manifest { summary: summary(&number.to_string(), number), shards, cut: None, overlay: None }
 }
 
@@ -146,7 +149,7 @@ async fn no_garbage_is_collected_beside_an_unreadable_backup() {
     store(&repository, 1, &data).await;
     let file = directory.path().join("backups/1.json");
     let intact = fs::read(&file).unwrap();
-    for (content, expected) in [("{", "is damaged"), (r#"{"format": 3}"#, "format version 3")] {
+    for (content, expected) in [("{", "is damaged"), (r#"{"format": 4}"#, "format version 4")] {
         fs::write(&file, content).unwrap();
         assert!(repository.collect_garbage("test").await.unwrap_err().to_string().contains(expected));
     }
@@ -201,7 +204,7 @@ fn a_repository_of_several_clusters_has_no_default_backup() {
 async fn the_next_backup_replaces_a_damaged_index_page() {
     let ((directory, repository), data) = (open(None), records(20, 0));
     store(&repository, 1, &data).await;
-    let page = repository.select(None).await.unwrap().into_pages().remove(0).object;
+    let page = repository.select(None).await.unwrap().shards.remove(0).pages.remove(0).object;
     fs::write(directory.path().join(page.path()), vec![0; page.size as usize]).unwrap();
     store(&repository, 2, &data).await;
     assert_newest_is(&repository, &data).await;

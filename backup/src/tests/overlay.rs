@@ -102,7 +102,10 @@ async fn a_repeated_export_replaces_the_earlier_snapshots_of_its_range() {
         pieces.extend(end.map(|end| Piece::End(ExportEnd { next_key: record(end, 0).1.key, ..ExportEnd::default() })));
     }
     let writer = ShardWriter::new(&repository, true);
-    let (shards, bytes) = writer.write_shards(Vec::new(), stream::iter(pieces).map(Ok).boxed()).await.unwrap();
+    let (shards, bytes) = writer
+        .write_shards(&Previous::new(&repository, Vec::new()), stream::iter(pieces).map(Ok).boxed())
+        .await
+        .unwrap();
     assert_eq!(bytes, 3 * (11 + 1024));
     let image = Image::new(&repository, Manifest { summary: summary("1", 1), shards, cut: None, overlay: None });
     let found = image.records(ranges::all()).try_concat().await.unwrap();
