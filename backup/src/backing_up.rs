@@ -21,6 +21,8 @@ use crate::repository::{MAX_MANIFEST_BYTES, Repository};
 use crate::shard_writer::ShardWriter;
 
 const LOCK_POLL: Duration = Duration::from_secs(2);
+/// One node is read for so much of the upload window. Under a low bandwidth limit, more would only hold snapshots and memory.
+const WINDOW_BYTES_PER_LANE: u64 = 16 << 20;
 
 /// The backup to take.
 #[derive(Debug, Clone)]
@@ -127,14 +129,14 @@ impl Run<'_> {
         Ok(shards)
     }
 
-    /// Sends the snapshots to `pieces`, and stores the overlay while their last uploads finish.
+    /// Sends the snapshots to `lanes`, and stores the overlay while their last uploads finish.
     async fn read(
         &self,
         writer: &ShardWriter,
-        pieces: mpsc::Sender<Piece>,
+        lanes: Vec<mpsc::Sender<Piece>>,
     ) -> Result<(Option<CutRef>, Option<Overlay>)> {
         let consumer = format!("backup-{}", self.request.id);
-        let captured = capture(self.cluster, &self.description, consumer, vec![ranges::all()], pieces).await?;
+        let captured = capture(self.cluster, &self.description, consumer, vec![ranges::all()], lanes).await?;
         self.cluster.ensure_no_restore_since(&self.description, "backup").await?;
         let Some((cut, changes)) = captured else {
             tracing::warn!("a node runs a version without cuts, so the backup is consistent only within each shard");
@@ -146,10 +148,15 @@ impl Run<'_> {
     /// Stores everything but the manifest.
     async fn copy(&self, writer: &ShardWriter, previous: Vec<Shard>, clock: fn() -> Timestamp) -> Result<Manifest> {
         let BackupRequest { name, id, schedule, .. } = self.request.clone();
-        let (started_at, (sender, pieces)) = (clock(), mpsc::channel(0));
+        let (started_at, mut senders, mut lanes) = (clock(), Vec::new(), Vec::new());
+        for _ in 0..self.repository.window_bytes().div_ceil(WINDOW_BYTES_PER_LANE) {
+            let (sender, pieces) = mpsc::channel::<Piece>(0);
+            senders.push(sender);
+            lanes.push(pieces.map(Result::<Piece>::Ok).boxed());
+        }
         let previous = Previous::new(self.repository, previous);
-        let writing = writer.write_shards(&previous, pieces.map(Ok).boxed());
-        let ((cut, overlay), (shards, bytes)) = try_join(self.read(writer, sender), writing).await?;
+        let writing = writer.write_shards(&previous, lanes);
+        let ((cut, overlay), (shards, bytes)) = try_join(self.read(writer, senders), writing).await?;
         let summary = Summary {
             name,
             id,

@@ -1,19 +1,23 @@
 //! Reads key ranges of a live cluster at one cut: a snapshot of each shard, and the changes from there to the cut.
 //!
-//! Each export starts where the last one ended, so splits and merges leave no key out.
+//! Several lanes export at once, each from another leader. Within a range, each export starts where the last one ended, so splits and
+//! merges leave no key out. A key stays in its lane, which orders its snapshots.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::SinkExt;
 use futures::channel::mpsc::{self, Sender};
-use futures::future::try_join;
+use futures::future::{try_join, try_join_all};
+use futures::{FutureExt, SinkExt};
+use parking_lot::Mutex;
 use thermocline_proto::v1::{self, TieredRecord};
 use tonic::Status;
 
 use crate::catch_up::{CatchUp, Origin};
 use crate::cluster::{Client, Cluster, header, in_time};
 use crate::error::{Error, Result, chain};
+use crate::leaders::{self, Queues};
 use crate::progress::{Failure, percent};
 use crate::ranges::RangeSet;
 use crate::sorter::Sorted;
@@ -32,73 +36,113 @@ pub(crate) enum Piece<Data = Vec<TieredRecord>, End = v1::ExportEnd> {
     End(End),
 }
 
-/// Sends the snapshots to `pieces`, and returns the cut with the changes that lead to it. `None` if a node has no cuts.
+/// Sends the snapshots to `lanes`, and returns the cut with the changes that lead to it. `None` if a node has no cuts.
 pub(crate) async fn capture(
     cluster: &Cluster,
     description: &v1::ClusterDescription,
     consumer: String,
     ranges: Vec<Range<Bytes>>,
-    pieces: Sender<Piece>,
+    lanes: Vec<Sender<Piece>>,
 ) -> Result<Option<(v1::Cut, Sorted)>> {
+    let is_parallel = lanes.len() > 1 && description.shards > 1;
+    let leaders = if is_parallel { leaders::read(cluster, description).await? } else { BTreeMap::new() };
+    let shared = Mutex::new(Shared { idle: leaders::divide(ranges, &leaders), hundredths: 0 });
+    let mut exporters = Vec::new();
+    for pieces in lanes {
+        let exported = RangeSet::default();
+        exporters.push(Exporter { cluster, description, shared: &shared, pieces, exported, hundredths: 0 });
+    }
     let mut catch_up = CatchUp::start(cluster, description, consumer).await;
-    let exporter = Exporter { cluster, description, pieces, exported: RangeSet::default(), shards_done: 0 };
-    let cut = Box::pin(exporter.reach_cut(ranges, &mut catch_up)).await;
+    let cut = Box::pin(reach_cut(exporters, &mut catch_up)).await;
     let changes = catch_up.finish().await;
     Ok(cut?.map(|cut| (cut, changes)))
 }
 
+async fn reach_cut(mut exporters: Vec<Exporter<'_>>, catch_up: &mut CatchUp<'_>) -> Result<Option<v1::Cut>> {
+    for _ in 0..=MAX_REPEATS {
+        let ((sender, origins), mut lanes) = (mpsc::channel(QUEUED_ORIGINS), Vec::new());
+        for exporter in &mut exporters {
+            let lost: Vec<_> = exporter.exported.iter().filter(|range| catch_up.gaps.overlaps(range)).collect();
+            lanes.push(exporter.run(lost, sender.clone()).boxed());
+        }
+        drop(sender);
+        try_join(try_join_all(lanes), catch_up.follow(origins)).await?;
+        let cut = catch_up.cut().await?;
+        if cut.is_some() || !catch_up.is_supported {
+            return Ok(cut);
+        }
+        let shards = catch_up.gaps.iter().count();
+        tracing::info!(shards, "the nodes no longer have the changes of some shards");
+    }
+    Err(Error::Refused(format!(
+        "the nodes dropped changes before they were read, in {MAX_REPEATS} more attempts too; \
+         check their free disk space, or try again under fewer writes and while no restore runs"
+    )))
+}
+
+/// What the lanes have in common.
+struct Shared {
+    /// The remaining ranges of the leaders that no lane is reading.
+    idle: Queues,
+    /// The progress, in hundredths of a shard.
+    hundredths: u64,
+}
+
+/// One lane.
 struct Exporter<'a> {
     cluster: &'a Cluster,
     description: &'a v1::ClusterDescription,
+    shared: &'a Mutex<Shared>,
     pieces: Sender<Piece>,
     /// The range of each complete snapshot.
     exported: RangeSet,
-    shards_done: u64,
+    /// The progress of the current shard.
+    hundredths: u8,
 }
 
 impl Exporter<'_> {
-    async fn reach_cut(
-        mut self,
-        mut missing: Vec<Range<Bytes>>,
-        catch_up: &mut CatchUp<'_>,
-    ) -> Result<Option<v1::Cut>> {
-        for _ in 0..=MAX_REPEATS {
-            let (sender, origins) = mpsc::channel(QUEUED_ORIGINS);
-            try_join(self.export_all(missing, sender), catch_up.follow(origins)).await?;
-            let cut = catch_up.cut().await?;
-            if cut.is_some() || !catch_up.is_supported {
-                return Ok(cut);
-            }
-            missing = self.exported.iter().filter(|range| catch_up.gaps.overlaps(range)).collect();
-            tracing::info!(shards = missing.len(), "the nodes no longer have the changes of some shards");
+    /// Exports `lost` again, and then a range of each idle leader in turn.
+    async fn run(&mut self, lost: Vec<Range<Bytes>>, mut origins: Sender<Origin>) -> Result<()> {
+        for range in lost {
+            self.export_all(range, &mut origins).await?;
         }
-        Err(Error::Refused(format!(
-            "the nodes dropped changes before they were read, in {MAX_REPEATS} more attempts too; \
-             check their free disk space, or try again under fewer writes and while no restore runs"
-        )))
+        loop {
+            let queue = self.shared.lock().idle.pop_front();
+            let Some(mut queue) = queue else { return Ok(()) };
+            if let Some(range) = queue.pop_front() {
+                self.export_all(range, &mut origins).await?;
+                self.shared.lock().idle.push_back(queue);
+            }
+        }
     }
 
-    async fn export_all(&mut self, ranges: Vec<Range<Bytes>>, mut origins: Sender<Origin>) -> Result<()> {
-        for mut rest in ranges {
-            let mut restarts = 0;
-            while !rest.is_empty() {
-                self.emit(Piece::Begin(rest.clone())).await;
-                match self.export(rest.clone(), &mut origins).await {
-                    Ok(end) => {
-                        self.exported.insert(rest.start.clone()..end.next_key.clone());
-                        self.shards_done += 1;
-                        (rest.start, restarts) = (end.next_key.clone(), 0);
-                        self.emit(Piece::End(end)).await;
-                    }
-                    Err(Failure::Transient(error)) if restarts < MAX_RESTARTS => {
-                        tracing::info!(error = chain(&error), "exporting the shard again");
-                        restarts += 1;
-                    }
-                    Err(Failure::Transient(error) | Failure::Permanent(error)) => return Err(error),
+    async fn export_all(&mut self, mut rest: Range<Bytes>, origins: &mut Sender<Origin>) -> Result<()> {
+        let mut restarts = 0;
+        while !rest.is_empty() {
+            self.emit(Piece::Begin(rest.clone())).await;
+            match self.export(rest.clone(), origins).await {
+                Ok(end) => {
+                    self.exported.insert(rest.start.clone()..end.next_key.clone());
+                    self.report(100);
+                    (rest.start, restarts, self.hundredths) = (end.next_key.clone(), 0, 0);
+                    self.emit(Piece::End(end)).await;
                 }
+                Err(Failure::Transient(error)) if restarts < MAX_RESTARTS => {
+                    tracing::info!(error = chain(&error), "exporting the shard again");
+                    restarts += 1;
+                }
+                Err(Failure::Transient(error) | Failure::Permanent(error)) => return Err(error),
             }
         }
         Ok(())
+    }
+
+    fn report(&mut self, hundredths: u8) {
+        let mut shared = self.shared.lock();
+        shared.hundredths += u64::from(hundredths.saturating_sub(self.hundredths));
+        self.hundredths = self.hundredths.max(hundredths);
+        let estimate = percent(shared.hundredths, self.description.shards * 100);
+        self.cluster.monitor.update(|progress| progress.percent = estimate);
     }
 
     /// Exports the part of `range` that is in its first shard.
@@ -117,9 +161,7 @@ impl Exporter<'_> {
                 // If the receiver has failed, its error ends the capture.
                 let _ = origins.send(Origin { range: shard, position: message.position }).await;
             }
-            let hundredths = self.shards_done * 100 + u64::from(percent(received, message.estimated_records));
-            let estimate = percent(hundredths, self.description.shards * 100);
-            self.cluster.monitor.update(|progress| progress.percent = progress.percent.max(estimate));
+            self.report(percent(received, message.estimated_records));
             received += message.records.len() as u64;
             let is_beyond = message.records.last().is_some_and(|record| record.key >= range.end);
             message.records.retain(|record| record.key < range.end);

@@ -1,7 +1,7 @@
 //! Backup and restore between a cluster and a repository in S3 or a directory (docs/operations/backup.md).
 //!
-//! The calling process moves the data, so nodes need neither the repository nor its credentials. [`back_up`] exports one shard after
-//! the other from a [`Cluster`] into a [`Repository`], and [`restore`] loads them into another one. [`Retention`] selects expired
+//! The calling process moves the data, so nodes need neither the repository nor its credentials. [`back_up`] exports the shards
+//! of a [`Cluster`] into a [`Repository`], and [`restore`] loads them into another one. [`Retention`] selects expired
 //! backups, and [`Repository::collect_garbage`] frees their space.
 //!
 //! Reading order: `format` and `manifest` (the stored formats), `chunk` (boundaries and patches), `store` and `repository` (I/O),
@@ -17,6 +17,7 @@ mod error;
 mod format;
 mod garbage;
 mod image;
+mod leaders;
 mod location;
 mod lock;
 mod manifest;

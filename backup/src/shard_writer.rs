@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, try_join};
+use futures::future::{BoxFuture, try_join, try_join_all};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use prost::Message;
@@ -40,6 +40,8 @@ const PATCH_GAIN: u64 = 2;
 const LOOKUP_FROM_BYTES: u64 = 128 << 10;
 
 type Pieces<Data, End> = BoxStream<'static, Result<Piece<Data, End>>>;
+/// Each with the size of its keys and values.
+type ShardsByStart = BTreeMap<Bytes, (Shard, u64)>;
 type Job<Data> = Result<(u64, BoxFuture<'static, Result<Piece<Data, Shard>>>)>;
 
 #[derive(Clone)]
@@ -65,15 +67,24 @@ impl ShardWriter {
         }
     }
 
-    /// Returns the shards, and the size of their keys and values.
+    /// Returns the shards, and the size of their keys and values. No key is in two lanes.
     pub(crate) async fn write_shards(
         &self,
         previous: &Previous,
-        pieces: Pieces<Vec<TieredRecord>, ExportEnd>,
+        lanes: Vec<Pieces<Vec<TieredRecord>, ExportEnd>>,
     ) -> Result<(Vec<Shard>, u64)> {
         let writer = Self { known: Arc::new(previous.names()), ..self.clone() };
-        let mut stored = writer.store_pages(writer.store_chunks(previous.clone(), pieces));
-        let mut shards = BTreeMap::<Bytes, (Shard, u64)>::new();
+        let mut writes = Vec::new();
+        for pieces in lanes {
+            writes.push(writer.assemble(writer.store_pages(writer.store_chunks(previous.clone(), pieces))).boxed());
+        }
+        let shards: ShardsByStart = try_join_all(writes).await?.into_iter().flatten().collect();
+        let (shards, sizes): (Vec<Shard>, Vec<u64>) = shards.into_values().unzip();
+        Ok((shards, sizes.iter().sum()))
+    }
+
+    async fn assemble(&self, mut stored: Pieces<(PageRef, u64), Shard>) -> Result<ShardsByStart> {
+        let mut shards = ShardsByStart::new();
         let (mut start, mut pages, mut bytes) = (Bytes::new(), Vec::new(), 0);
         while let Some(piece) = stored.try_next().await? {
             match piece {
@@ -86,13 +97,12 @@ impl ShardWriter {
                     bytes += size;
                 }
                 Piece::End(shard) => {
-                    let shard = writer.attach(shard, std::mem::take(&mut pages)).await?;
+                    let shard = self.attach(shard, std::mem::take(&mut pages)).await?;
                     shards.insert(start.clone(), (shard, bytes));
                 }
             }
         }
-        let (shards, sizes): (Vec<Shard>, Vec<u64>) = shards.into_values().unzip();
-        Ok((shards, sizes.iter().sum()))
+        Ok(shards)
     }
 
     /// Gives a shard its pages: inline while the backup is small, because earlier releases read only those.

@@ -64,8 +64,10 @@ async fn write(repository: &Repository, number: i64, previous: Vec<Shard>, recor
     let end = ExportEnd { heat: "heat".into(), next_key: ranges::all().end, ..ExportEnd::default() };
     let pieces: [Piece; 2] = [Piece::Data(records.values().cloned().collect()), Piece::End(end)];
     let writer = ShardWriter::new(repository, true);
-    let (shards, _) =
-        writer.write_shards(&Previous::new(repository, previous), stream::iter(pieces).map(Ok).boxed()).await.unwrap();
+    let (shards, _) = writer
+        .write_shards(&Previous::new(repository, previous), vec![stream::iter(pieces).map(Ok).boxed()])
+        .await
+        .unwrap();
     Manifest { summary: summary(&number.to_string(), number), shards, cut: None, overlay: None }
 }
 

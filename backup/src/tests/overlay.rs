@@ -103,7 +103,7 @@ async fn a_repeated_export_replaces_the_earlier_snapshots_of_its_range() {
     }
     let writer = ShardWriter::new(&repository, true);
     let (shards, bytes) = writer
-        .write_shards(&Previous::new(&repository, Vec::new()), stream::iter(pieces).map(Ok).boxed())
+        .write_shards(&Previous::new(&repository, Vec::new()), vec![stream::iter(pieces).map(Ok).boxed()])
         .await
         .unwrap();
     assert_eq!(bytes, 3 * (11 + 1024));

@@ -74,6 +74,8 @@ pub(crate) fn admin_with(dialer: &Dialer, uri: &str) -> Result<AdminClient<Chann
 pub(crate) fn channel(dialer: &Dialer, uri: &str) -> Result<Channel, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(uri.to_owned())?
         .connect_timeout(CONNECT)
+        // The stalled exports of a backup must leave room for its other calls.
+        .initial_connection_window_size(16 << 20)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(CALL);
     Ok(dialer.channel(endpoint))
