@@ -133,10 +133,12 @@ impl Run<'_> {
     async fn read(
         &self,
         writer: &ShardWriter,
+        previous: &Previous,
         lanes: Vec<mpsc::Sender<Piece>>,
     ) -> Result<(Option<CutRef>, Option<Overlay>)> {
         let consumer = format!("backup-{}", self.request.id);
-        let captured = capture(self.cluster, &self.description, consumer, vec![ranges::all()], lanes).await?;
+        let captured =
+            capture(self.cluster, &self.description, consumer, vec![ranges::all()], Some(previous), lanes).await?;
         self.cluster.ensure_no_restore_since(&self.description, "backup").await?;
         let Some((cut, changes)) = captured else {
             tracing::warn!("a node runs a version without cuts, so the backup is consistent only within each shard");
@@ -156,7 +158,7 @@ impl Run<'_> {
         }
         let previous = Previous::new(self.repository, previous);
         let writing = writer.write_shards(&previous, lanes);
-        let ((cut, overlay), (shards, bytes)) = try_join(self.read(writer, senders), writing).await?;
+        let ((cut, overlay), (shards, bytes)) = try_join(self.read(writer, &previous, senders), writing).await?;
         let summary = Summary {
             name,
             id,

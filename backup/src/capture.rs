@@ -18,6 +18,8 @@ use crate::catch_up::{CatchUp, Origin};
 use crate::cluster::{Client, Cluster, header, in_time};
 use crate::error::{Error, Result, chain};
 use crate::leaders::{self, Queues};
+use crate::manifest::PageRef;
+use crate::previous::Previous;
 use crate::progress::{Failure, percent};
 use crate::ranges::RangeSet;
 use crate::sorter::Sorted;
@@ -33,6 +35,8 @@ pub(crate) enum Piece<Data = Vec<TieredRecord>, End = v1::ExportEnd> {
     /// A snapshot begins at the start of this range. All earlier data in the range is void.
     Begin(Range<Bytes>),
     Data(Data),
+    /// In place of all data: the previous backup's pages, and the size of their keys and values.
+    Reused(Vec<PageRef>, u64),
     End(End),
 }
 
@@ -42,6 +46,7 @@ pub(crate) async fn capture(
     description: &v1::ClusterDescription,
     consumer: String,
     ranges: Vec<Range<Bytes>>,
+    previous: Option<&Previous>,
     lanes: Vec<Sender<Piece>>,
 ) -> Result<Option<(v1::Cut, Sorted)>> {
     let is_parallel = lanes.len() > 1 && description.shards > 1;
@@ -50,7 +55,7 @@ pub(crate) async fn capture(
     let mut exporters = Vec::new();
     for pieces in lanes {
         let exported = RangeSet::default();
-        exporters.push(Exporter { cluster, description, shared: &shared, pieces, exported, hundredths: 0 });
+        exporters.push(Exporter { cluster, description, previous, shared: &shared, pieces, exported, hundredths: 0 });
     }
     let mut catch_up = CatchUp::start(cluster, description, consumer).await;
     let cut = Box::pin(reach_cut(exporters, &mut catch_up)).await;
@@ -92,6 +97,7 @@ struct Shared {
 struct Exporter<'a> {
     cluster: &'a Cluster,
     description: &'a v1::ClusterDescription,
+    previous: Option<&'a Previous>,
     shared: &'a Mutex<Shared>,
     pieces: Sender<Piece>,
     /// The range of each complete snapshot.
@@ -120,7 +126,7 @@ impl Exporter<'_> {
         let mut restarts = 0;
         while !rest.is_empty() {
             self.emit(Piece::Begin(rest.clone())).await;
-            match self.export(rest.clone(), origins).await {
+            match self.reuse_or_export(rest.clone(), origins).await {
                 Ok(end) => {
                     self.exported.insert(rest.start.clone()..end.next_key.clone());
                     self.report(100);
@@ -145,10 +151,36 @@ impl Exporter<'_> {
         self.cluster.monitor.update(|progress| progress.percent = estimate);
     }
 
+    async fn reuse_or_export(
+        &mut self,
+        range: Range<Bytes>,
+        origins: &mut Sender<Origin>,
+    ) -> Result<v1::ExportEnd, Failure> {
+        if let Some(previous) = self.previous
+            && let Some(shard) = previous.candidate(&range)
+        {
+            let end = self.export(range.clone(), shard.etag.clone(), origins).await?;
+            if !end.not_modified {
+                return Ok(end);
+            }
+            if let Some((pages, bytes)) = previous.reuse(shard).await.map_err(Failure::Permanent)? {
+                self.emit(Piece::Reused(pages, bytes)).await;
+                return Ok(v1::ExportEnd { highest_version: shard.highest_version, ..end });
+            }
+        }
+        self.export(range, String::new(), origins).await
+    }
+
     /// Exports the part of `range` that is in its first shard.
-    async fn export(&mut self, range: Range<Bytes>, origins: &mut Sender<Origin>) -> Result<v1::ExportEnd, Failure> {
+    async fn export(
+        &mut self,
+        range: Range<Bytes>,
+        if_none_match: String,
+        origins: &mut Sender<Origin>,
+    ) -> Result<v1::ExportEnd, Failure> {
         const ATTEMPT: &str = "export a shard";
-        let request = v1::ExportShardRequest { header: header(self.description), start: range.start.clone() };
+        let request =
+            v1::ExportShardRequest { header: header(self.description), start: range.start.clone(), if_none_match };
         let send = |mut client: Client, request| async move { client.export_shard(request).await };
         let mut stream = self.cluster.call(ATTEMPT, request, send).await.map_err(Failure::Permanent)?;
         let (mut received, mut position, failovers) = (0, None, self.cluster.failovers());
@@ -166,12 +198,16 @@ impl Exporter<'_> {
             let is_beyond = message.records.last().is_some_and(|record| record.key >= range.end);
             message.records.retain(|record| record.key < range.end);
             self.emit(Piece::Data(message.records)).await;
-            if let Some(end) = message.end {
+            if let Some(mut end) = message.end {
+                // The ETag stands for all records up to the end of the shard.
+                if end.next_key > range.end {
+                    end.etag.clear();
+                }
                 return Ok(v1::ExportEnd { next_key: clip(&end.next_key, &range.end), ..end });
             }
             if is_beyond {
                 let highest_version = position.unwrap_or(0);
-                return Ok(v1::ExportEnd { next_key: range.end, highest_version, heat: Bytes::new() });
+                return Ok(v1::ExportEnd { next_key: range.end, highest_version, ..v1::ExportEnd::default() });
             }
         }
     }

@@ -153,6 +153,9 @@ pub(crate) struct Shard {
     pub pages: Vec<PageRef>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page_list: Option<PageListRef>,
+    /// Lets the next backup skip the shard if it has not changed.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub etag: String,
 }
 
 impl Shard {

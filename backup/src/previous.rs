@@ -1,16 +1,20 @@
-//! The previous backup's index, downloaded ahead of the chunks that are compared with it.
+//! The previous backup's shards, and their index, downloaded ahead of the chunks that are compared with it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
-use futures::FutureExt;
+use bytes::Bytes;
 use futures::future::RemoteHandle;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use tokio::sync::OnceCell;
 
 use crate::error::{Result, unless_damaged};
 use crate::format::{ChunkRef, ObjectRef, PAGE_WINDOW_BYTES, Page, hex, page_weight};
 use crate::manifest::{PageRef, Shard};
 use crate::repository::Repository;
+use crate::window::windowed;
 
 const MAX_PAGES_AHEAD: usize = 16;
 
@@ -30,6 +34,39 @@ impl Previous {
     pub(crate) fn names(&self) -> BTreeSet<String> {
         let pages = self.shards.iter().flat_map(|shard| &shard.pages).map(|page| &page.object);
         self.shards.iter().flat_map(|shard| shard.objects()).chain(pages).map(|object| object.sha256.clone()).collect()
+    }
+
+    /// The shard that starts with `range` and ends within it, if it has an ETag.
+    pub(crate) fn candidate(&self, range: &Range<Bytes>) -> Option<&Shard> {
+        let start = hex(&range.start);
+        let (before, rest) = self.shards.split_at(self.shard_number(&start));
+        let is_aligned = before.last().map_or("", |shard| shard.end_key.as_str()) == start;
+        rest.first().filter(|shard| is_aligned && !shard.etag.is_empty() && shard.end_key <= hex(&range.end))
+    }
+
+    /// The pages of a shard, and the size of its keys and values. `None` if one of its objects is unreadable.
+    pub(crate) async fn reuse(&self, shard: &Shard) -> Result<Option<(Vec<PageRef>, u64)>> {
+        let Some(pages) = unless_damaged(self.repository.pages_of(shard).await)? else { return Ok(None) };
+        let (mut sizes, mut bytes) = (self.readable_sizes(pages.clone()), 0_u64);
+        while let Some(size) = sizes.next().await {
+            let Some(size) = unless_damaged(size)?.flatten() else { return Ok(None) };
+            bytes += size;
+        }
+        self.repository.store.monitor.update(|progress| {
+            progress.records += shard.records();
+            progress.bytes += bytes;
+        });
+        Ok(Some((pages, bytes)))
+    }
+
+    /// For each chunk, the size of its keys and values if it is readable.
+    fn readable_sizes(&self, pages: Vec<PageRef>) -> BoxStream<'static, Result<Option<u64>>> {
+        let repository = self.repository.clone();
+        let chunks = repository.read_pages(pages).map_ok(|page| stream::iter(page.chunks).map(Result::<ChunkRef>::Ok));
+        windowed(chunks.try_flatten().map_ok(move |chunk: ChunkRef| {
+            let repository = repository.clone();
+            (0_u64, async move { repository.contains_chunk(&chunk).await.map(|found| found.then_some(chunk.bytes)) })
+        }))
     }
 
     fn shard_number(&self, hex_key: &str) -> usize {

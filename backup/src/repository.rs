@@ -180,6 +180,11 @@ impl Repository {
         Ok(self.store.readable_size(&object.path()).await? == Some(object.size))
     }
 
+    pub(crate) async fn contains_chunk(&self, chunk: &ChunkRef) -> Result<bool> {
+        let Some(patch) = &chunk.patch else { return self.contains(&chunk.base).await };
+        Ok(try_join(self.contains(&chunk.base), self.contains(patch)).await? == (true, true))
+    }
+
     /// Uploads an object unless it exists.
     pub(crate) async fn write(&self, object: Sealed) -> Result<ObjectRef> {
         if self.contains(&object.reference).await? { Ok(object.reference) } else { self.upload(object).await }

@@ -34,6 +34,8 @@ use crate::window::{Budget, Reservation, windowed, windowed_by};
 const CHUNKS_PER_PAGE: usize = 64;
 /// After so many bytes of page references, each further shard gets a page list.
 const MAX_INLINE_BYTES: usize = 4 << 20;
+/// A smaller shard is always read: that overlaps with other uploads, and a check of its objects does not.
+const REUSE_FROM_BYTES: u64 = 4 << 20;
 /// A patch is used if the whole chunk is at least this many times as large.
 const PATCH_GAIN: u64 = 2;
 /// A smaller patch is uploaded without a lookup, which would take as long.
@@ -96,7 +98,11 @@ impl ShardWriter {
                     pages.push(page);
                     bytes += size;
                 }
-                Piece::End(shard) => {
+                Piece::Reused(stored, size) => (pages, bytes) = (stored, size),
+                Piece::End(mut shard) => {
+                    if bytes < REUSE_FROM_BYTES {
+                        shard.etag.clear();
+                    }
                     let shard = self.attach(shard, std::mem::take(&mut pages)).await?;
                     shards.insert(start.clone(), (shard, bytes));
                 }
@@ -162,6 +168,7 @@ impl ShardWriter {
             }
             let boundary: Option<Job<ChunkRef>> = match piece {
                 Piece::Begin(range) => Some(pass(Piece::Begin(range))),
+                Piece::Reused(pages, bytes) => Some(pass(Piece::Reused(pages, bytes))),
                 Piece::Data(_) => None,
                 Piece::End(end) => Some(Ok((0, writer.clone().store_heat(end).map_ok(Piece::End).boxed()))),
             };
@@ -183,6 +190,7 @@ impl ShardWriter {
         let jobs = pieces.map_ok(move |piece| {
             let boundary: Option<Job<(PageRef, u64)>> = match piece {
                 Piece::Begin(range) => Some(pass(Piece::Begin(range))),
+                Piece::Reused(pages, bytes) => Some(pass(Piece::Reused(pages, bytes))),
                 Piece::End(shard) => Some(pass(Piece::End(shard))),
                 Piece::Data(chunk) => {
                     chunks.push(chunk);
@@ -204,7 +212,13 @@ impl ShardWriter {
     /// Returns the shard without its pages.
     async fn store_heat(self, end: ExportEnd) -> Result<Shard> {
         let heat = self.store_metadata(seal(&end.heat)).await?;
-        Ok(Shard { end_key: hex(&end.next_key), highest_version: end.highest_version, heat, ..Shard::default() })
+        Ok(Shard {
+            end_key: hex(&end.next_key),
+            highest_version: end.highest_version,
+            heat,
+            etag: end.etag,
+            ..Shard::default()
+        })
     }
 
     /// Also returns the size of the page's keys and values.
@@ -253,7 +267,7 @@ impl ShardWriter {
         let repository = &self.repository;
         let (base, patch) = match previous {
             Some(old) if old.sha256 != sha256 => store_revision(repository, whole, old.base, memory).await?,
-            Some(old) if is_readable(repository, &old).await? => (old.base, old.patch),
+            Some(old) if repository.contains_chunk(&old).await? => (old.base, old.patch),
             _ if self.may_exist => (repository.write(whole).await?, None),
             _ => (repository.upload(whole).await?, None),
         };
@@ -272,11 +286,6 @@ fn pass<Data: Send + 'static>(piece: Piece<Data, Shard>) -> Job<Data> {
 
 fn middle_key(chunk: &[TieredRecord]) -> &[u8] {
     &chunk[chunk.len() / 2].key
-}
-
-async fn is_readable(repository: &Repository, chunk: &ChunkRef) -> Result<bool> {
-    let Some(patch) = &chunk.patch else { return repository.contains(&chunk.base).await };
-    Ok(try_join(repository.contains(&chunk.base), repository.contains(patch)).await? == (true, true))
 }
 
 /// Returns the base and patch of a chunk that differs from its predecessor.

@@ -31,7 +31,7 @@ impl Snapshot {
         let description = cluster.describe().await?;
         ensure_restored(&description)?;
         let (sender, pieces) = mpsc::channel(0);
-        let reading = capture(cluster, &description, format!("export-{id}"), disjoint(ranges), vec![sender]);
+        let reading = capture(cluster, &description, format!("export-{id}"), disjoint(ranges), None, vec![sender]);
         let (captured, base) = Box::pin(try_join(reading, collect(pieces, cluster))).await?;
         cluster.ensure_no_restore_since(&description, "export").await?;
         let too_old = || Error::Refused("a node runs a version without consistent cuts; upgrade it first".to_owned());
@@ -68,7 +68,7 @@ async fn collect(mut pieces: Receiver<Piece>, cluster: &Cluster) -> Result<Sorte
                     sorter.put(record).await?;
                 }
             }
-            Piece::End(_) => {}
+            Piece::Reused(..) | Piece::End(_) => {}
         }
     }
     Ok(sorter.finish())

@@ -31,9 +31,22 @@ struct Node {
     gaps: u32,
     is_retaining: bool,
     is_old: bool,
+    /// If not empty, the only shard. It does not change, and `exports` omits its conditional exports.
+    idle: Vec<TieredRecord>,
     has_old_peer: bool,
     /// Begins with the first export.
     restore: Option<v1::RestoreState>,
+}
+
+impl Node {
+    fn export_idle(&mut self, request: &v1::ExportShardRequest) -> v1::ExportShardResponse {
+        let (etag, next_key) = ("idle".to_owned(), ranges::all().end);
+        let not_modified = request.if_none_match == etag;
+        self.exports.extend((!not_modified).then_some(0_u64));
+        let (records, highest_version) = if not_modified { (Vec::new(), 0) } else { (self.idle.clone(), 9) };
+        let end = Some(ExportEnd { next_key, highest_version, heat: "heat".into(), etag, not_modified });
+        v1::ExportShardResponse { records, end, ..Default::default() }
+    }
 }
 
 #[derive(Clone)]
@@ -51,6 +64,9 @@ impl Backups for Service {
 
     async fn export_shard(&self, request: Request<v1::ExportShardRequest>) -> Reply<Self::ExportShardStream> {
         let (mut node, shard) = (self.0.lock(), u64::from(!request.get_ref().start.is_empty()));
+        if !node.idle.is_empty() {
+            return Ok(Response::new(stream::iter([Ok(node.export_idle(request.get_ref()))]).boxed()));
+        }
         node.position += 1;
         node.exports.push(shard);
         let (records, next_key) = (vec![record(shard, node.position).1], bounds().remove(shard as usize + 1));
@@ -184,4 +200,25 @@ async fn a_taken_name_causes_no_export_and_leaves_no_lock() {
     assert!(matches!(take(&cluster, &repository, "other").await, Err(Error::Refused(_))));
     assert_eq!(node.lock().exports, [0, 1]);
     assert_eq!(repository.collect_garbage("test").await.unwrap(), Some(0));
+}
+
+#[tokio::test]
+async fn an_unchanged_shard_is_read_again_only_if_one_of_its_objects_is_lost() {
+    let ((directory, repository), data) = (open(None), records(4200, 0));
+    let (node, cluster) = serve(Node { idle: data.values().cloned().collect(), ..Node::default() });
+    for (name, exports, then_lost) in [("1", 1, ""), ("2", 1, "chunk"), ("3", 2, "page"), ("4", 3, ""), ("5", 3, "")] {
+        let request = BackupRequest::new(name.parse().unwrap(), name.to_owned());
+        let summary = Box::pin(back_up(&cluster, &repository, &request, || Timestamp::UNIX_EPOCH)).await.unwrap();
+        assert_eq!((node.lock().exports.len(), summary.records, summary.bytes), (exports, 4200, 4200 * (11 + 1024)));
+        assert_eq!(verify(&repository, name.parse().ok()).await.unwrap().records, 4200);
+        let shard = repository.manifest(&request.name).await.unwrap().shards.remove(0);
+        assert_eq!(shard.highest_version, 9);
+        let page: format::Page = repository.read(&shard.pages[0].object).await.unwrap();
+        let lost = match then_lost {
+            "chunk" => &page.chunks[0].base,
+            "page" => &shard.pages[0].object,
+            _ => continue,
+        };
+        fs::remove_file(directory.path().join(lost.path())).unwrap();
+    }
 }

@@ -47,6 +47,7 @@ async fn the_manifest_of_100_tb_takes_under_half_of_its_limit() {
         heat: object(1),
         pages: Vec::new(),
         page_list: page_list.clone(),
+        etag: "0".repeat(46),
     });
     assert_eq!(shards.iter().map(Shard::records).sum::<u64>(), SHARDS as u64 * 35_000_000);
     let positions =

@@ -7,17 +7,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use thermocline_cluster::{Cluster, Lines};
-use thermocline_engine::{Engine, KeyRange, TieredRecord};
+use thermocline_engine::{Engine, TieredRecord};
 use thermocline_kv::range::StoredPages;
 use thermocline_kv::visibility::Stub;
 use thermocline_kv::{ErrorKind, KvError, Result, Store};
 use thermocline_proto::v1::backups_client::BackupsClient;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
+use thermocline_shard::ShardDescriptor;
 use thermocline_shard::host::{Consistency, Resident};
 use thermocline_shard::operation::api_type;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Backups, user_key};
 use crate::calls::blocking;
@@ -41,7 +43,7 @@ impl Backups {
             return Ok(stream.err_into().take_until(self.stop.clone().cancelled_owned()).boxed());
         };
         let permit = self.admit()?;
-        let export = match self.begin_export(&resident, descriptor.range.from_key(&request.start)).await {
+        let export = match self.begin_export(&resident, &descriptor, request).await {
             Ok(export) => export,
             Err(error) => return Err(after_failover(&self.cluster, &resident, error).await),
         };
@@ -57,15 +59,37 @@ impl Backups {
         Ok(ReceiverStream::new(receiver).boxed())
     }
 
-    async fn begin_export(&self, resident: &Arc<Resident<Engine>>, range: KeyRange) -> Result<Export> {
+    async fn begin_export(
+        &self,
+        resident: &Arc<Resident<Engine>>,
+        descriptor: &ShardDescriptor,
+        request: &v1::ExportShardRequest,
+    ) -> Result<Export> {
+        let range = descriptor.range.from_key(&request.start);
         let tail = self.cluster.journal.tail(resident.replica().id()).ok_or_else(changed)?;
         let (engine, now_ms) = (Arc::clone(self.cluster.host.store()), self.cluster.host.now_millis());
         let pages = self.store.ranges().stored(resident, range.clone(), Consistency::Leader, tail, now_ms).await?;
         let next_key = Bytes::copy_from_slice(range.end().unwrap_or(FIRST_OWN_KEY));
         let (size, heat) = blocking(move || Ok((engine.range_size(&range)?, engine.heat_digest(&range)))).await?;
-        let end = v1::ExportEnd { next_key, highest_version: 0, heat: heat.into() };
+        let log = [descriptor.shard.0, descriptor.epoch.0, resident.replica().group().term, pages.position()];
+        let state = state_digest(&self.cluster.id, &request.start, log, &size.tier_bytes);
+        let (etag, not_modified) = (format!("{state}-{now_ms}"), still_applies(&request.if_none_match, &state, now_ms));
+        let end = v1::ExportEnd { next_key, highest_version: 0, heat: heat.into(), etag, not_modified };
         Ok(Export { pages, estimated_records: size.records, end })
     }
+}
+
+/// `log` identifies the last applied entry. Tier moves bypass the log, so each tier's percentage counts too.
+fn state_digest(cluster_id: &str, start: &[u8], log: [u64; 4], tier_bytes: &[u64]) -> String {
+    let total = tier_bytes.iter().sum::<u64>().max(1);
+    let shares: Vec<u64> = tier_bytes.iter().map(|bytes| (bytes * 100 + total / 2) / total).collect();
+    let state = format!("{cluster_id} {start:?} {log:?} {shares:?}");
+    format!("{:032x}", xxh3_128(state.as_bytes()))
+}
+
+/// An export under a clock that was ahead has left out records that are still alive.
+fn still_applies(etag: &str, state: &str, now_ms: u64) -> bool {
+    etag.split_once('-').is_some_and(|(old, at)| old == state && at.parse::<u64>().is_ok_and(|at| at <= now_ms))
 }
 
 /// Has the caller export a shard again if an intact replica can take over. It does so at once, so this waits for the new leader,
@@ -97,6 +121,9 @@ impl Export {
                 v1::ExportShardResponse { records, estimated_records, end, position, shard_end: shard_end.clone() };
             sender.send(Ok(message)).await.map_err(|_| ErrorKind::Cancelled.error("the caller has closed the export"))
         };
+        if end.not_modified {
+            return send(Vec::new(), Some(end)).await;
+        }
         loop {
             let page = pages.next(MESSAGE_BYTES).await?;
             end.highest_version = end.highest_version.max(page.highest_version);
@@ -126,4 +153,20 @@ async fn next_message(store: &Store, records: &mut VecDeque<TieredRecord>) -> Re
         message.push(v1::TieredRecord { key, value, rank, reads: reads.into(), expires_at_ms, r#type });
     }
     Ok(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_etag_survives_a_compaction_but_no_write_tier_move_or_clock_reset() {
+        let state = |position, tier_bytes: [u64; 2]| state_digest("id", b"", [1, 1, 1, position], &tier_bytes);
+        let etag = format!("{}-50", state(7, [1, 1000]));
+        assert!(still_applies(&etag, &state(7, [0, 900]), 60));
+        assert!(!still_applies(&etag, &state(8, [1, 1000]), 60));
+        assert!(!still_applies(&etag, &state(7, [100, 900]), 60));
+        assert!(!still_applies(&etag, &state(7, [1, 1000]), 40));
+        assert!(!still_applies("", &state(7, [0, 0]), 60));
+    }
 }

@@ -49,6 +49,10 @@ async fn backup_and_restore_keep_half_their_speed_with_100_ms_per_request() -> R
     source.run(&["backup", S3::URL])?;
     let backup = |latency_ms| seconds(&source, &s3, "backup", latency_ms);
     let full = compare(&format!("full backup of {mib} MiB"), &s3, backup)?;
+    // A shard without any write would not be read, which leaves no transfer to compare.
+    for shard in 0..SHARDS {
+        client.write(records(&format!("{:05}", shard * mib / SHARDS), 1)).await?;
+    }
     let unchanged = compare("backup without changes", &s3, backup)?;
     for number in 0..mib {
         for part in [3, 7] {

@@ -13,3 +13,4 @@ mod restore_fence;
 mod restore_plans;
 mod restores;
 mod stale;
+mod unchanged;

@@ -48,7 +48,8 @@ fn header(fleet: &Fleet) -> v1::BackupHeader {
 /// The sketch's count of a key, and the read rate of its range.
 async fn heat(fleet: &Fleet, key: &str) -> (u32, f64) {
     let mut backups = BackupsClient::new(fleet.client().await.admin_channel(0).unwrap());
-    let request = v1::ExportShardRequest { header: Some(header(fleet)), start: key.to_owned().into() };
+    let request =
+        v1::ExportShardRequest { header: Some(header(fleet)), start: key.to_owned().into(), ..Default::default() };
     let exported = backups.export_shard(request).await.unwrap().into_inner().message().await.unwrap().unwrap();
     let explained: Value = serde_json::from_str(&fleet.ok(&["explain", key, "-o", "json"])).unwrap();
     (exported.records[0].reads, explained["range"]["readsPerDay"].as_f64().unwrap())

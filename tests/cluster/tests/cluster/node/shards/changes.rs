@@ -23,7 +23,7 @@ async fn snapshot_positions(cluster: &NodeGroup) -> v1::Positions {
     let mut all = v1::Positions { bounds: vec!["".into()], positions: Vec::new() };
     while let Some(start) = all.bounds.last().filter(|start| **start != FIRST_OWN_KEY).cloned() {
         let first = eventually("the shard is exported", async || {
-            let request = v1::ExportShardRequest { header: Some(header()), start: start.clone() };
+            let request = v1::ExportShardRequest { header: Some(header()), start: start.clone(), ..Default::default() };
             let mut stream =
                 BackupsClient::new(admin(cluster, WITNESS).await).export_shard(request).await.ok()?.into_inner();
             stream.message().await.ok()?
