@@ -247,6 +247,11 @@ bench-peers: ## Three nodes against Kvrocks, in the release profile (ARGS="--onl
 	@$(OPTIMIZED)
 	@programs=$$(scripts/peer-programs) && $(TARGET)/release/thermocline-benches peers --programs "$$programs" $(ARGS)
 
+bench-size: ## Import, backup, count, repair and restore of 10M and 100M records, in the release profile (ARGS="--records 20M")
+	@scripts/bootstrap
+	@$(OPTIMIZED)
+	@$(TARGET)/release/thermocline-benches size $(ARGS)
+
 bench-edge: bootstrap ### Latency of a hot-key load from 100 ms away, with and without an edge, in the release profile
 	@$(OPTIMIZED)
 	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \

@@ -23,6 +23,7 @@ mod reads;
 mod records;
 mod report;
 mod seeks;
+mod size;
 mod stall;
 mod stores;
 mod stress;
@@ -78,6 +79,8 @@ enum What {
     Promises(promises::Settings),
     /// What replicas cost: consensus for a write, and replicas that nobody writes to.
     Consensus(consensus::Settings),
+    /// Import, backup, count, repair and restore of many small records on three nodes.
+    Size(size::Settings),
     /// A long load on a cluster, which fails on a wrong reply, or if memory, file descriptors or latency grow.
     Stress(stress::Settings),
     /// Tiering on emulated devices, against RocksDB on the fast device, on the slow one, and on both with `db_paths`.
@@ -126,7 +129,11 @@ fn main() -> anyhow::Result<()> {
         etcd::run(&bench, &mut report, settings)?;
     }
     // The report is printed even if requests have failed.
-    let outcome = if let What::Peers(settings) = &what { peers::run(&bench, &mut report, settings) } else { Ok(()) };
+    let outcome = match &what {
+        What::Peers(settings) => peers::run(&bench, &mut report, settings),
+        What::Size(settings) => size::run(&bench, &mut report, settings),
+        _ => Ok(()),
+    };
     if let What::Promises(settings) = &what {
         promises::run(&bench, &mut report, settings)?;
     }
