@@ -13,12 +13,11 @@ use rocksdb::{EnvOptions, Options, SstFileWriter};
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 use self_cell::self_cell;
 
+use super::tuning::DICTIONARY_SAMPLE_BYTES;
 use crate::error::{IoContext, Result, RocksContext};
 
 /// Bytes that are taken at once, but for the last ones. Whole pages.
 pub(crate) const PART_BYTES: u64 = 256 << 10;
-/// A dictionary is trained on the first so many bytes of a table. Without a bound all of it is held back, and compressed at its end.
-const DICTIONARY_SAMPLE_BYTES: u64 = 2 << 20;
 
 self_cell!(
     struct Writer {

@@ -124,6 +124,7 @@ pub(crate) fn tier(profile: &Profile, codecs: &Codecs, shape: &Shape, data: &Pat
     // After a run of incompressible blocks, RocksDB compresses only samples until one of them shrinks.
     let rocks = Options::default().get_options_from_string("compression_opts={auto_skip=true}");
     let mut rocks = rocks.attempting("set the compression options of a tier")?;
+    rocks.set_compression_options_max_dict_buffer_bytes(DICTIONARY_SAMPLE_BYTES);
     let path = DBPath::new(data, u64::MAX).attempting("set the directory of a tier")?;
     rocks.set_cf_paths(&[path]);
     let buffer = usize::try_from(profile.write_buffer_bytes).unwrap_or(usize::MAX);
@@ -195,6 +196,8 @@ fn table(profile: &Profile, shape: &Shape, cache: &Cache) -> BlockBasedOptions {
     table
 }
 
+/// A dictionary is trained on the first so many bytes of a file. Without a bound, all its blocks are held in the block cache.
+pub(super) const DICTIONARY_SAMPLE_BYTES: u64 = 2 << 20;
 /// A dictionary is trained on at most this part of a full file.
 const TRAINED_PART: u64 = 10;
 
