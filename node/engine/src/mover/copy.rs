@@ -1,12 +1,9 @@
 //! Copying a chunk down: a sorted file that is ingested, or a logged batch when it is little.
 
-use std::path::Path;
-
 use rocksdb::{SstFileWriter, WriteBatch};
 
 use super::Mover;
 use super::chunk::Candidate;
-use crate::environment::CrashPoint;
 use crate::error::{Result, RocksContext};
 use crate::format::record::{self, RecordKind};
 use crate::lease::RangeLease;
@@ -58,28 +55,12 @@ impl Mover {
     }
 
     fn copy_by_file(&self, lease: &RangeLease, to: usize, copies: &[Copy<'_>]) -> Result<()> {
-        let file = self.storage.incoming_file(to, lease.generation());
-        let copied = self.copy_by_file_at(&file, lease, to, copies);
-        if copied.is_err() {
-            // Else every failed try would leave its file until the store opens next, most of all on a full device. What
-            // was ingested has a name of its own.
-            let _ = std::fs::remove_file(&file);
-        }
-        copied
-    }
-
-    fn copy_by_file_at(&self, file: &Path, lease: &RangeLease, to: usize, copies: &[Copy<'_>]) -> Result<()> {
-        let options = self.storage.database.tier_options(to);
-        let mut writer = SstFileWriter::create(&options);
-        writer.open(file).attempting("create a file for a slower tier")?;
         let mut buffer = Vec::new();
-        for (candidate, copy_as) in copies {
-            add_to_file(&mut writer, candidate, &candidate.payload, *copy_as, &mut buffer)?;
-        }
-        writer.finish().attempting("sync a file for a slower tier")?;
-        self.storage.tiers[to].medium_write(&*self.storage.environment.clock, writer.file_size());
-        self.storage.environment.pass(CrashPoint::FileWritten)?;
-        self.storage.ingest_synced(lease, to, vec![file.to_owned()])
+        self.storage.write_and_ingest(lease, to, &self.storage.database.tier_options(to), |writer| {
+            copies.iter().try_for_each(|(candidate, copy_as)| {
+                add_to_file(writer, candidate, &candidate.payload, *copy_as, &mut buffer)
+            })
+        })
     }
 }
 

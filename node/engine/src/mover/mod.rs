@@ -51,8 +51,6 @@ mod throttle;
 mod traffic;
 mod worker;
 
-pub(crate) use chunk::Candidate;
-pub(crate) use copy::CopyAs;
 pub(crate) use demote::{Demotion, Lookups};
 pub(crate) use evict::{Step, run_evictor};
 pub use follow::{HintCursor, HintDeltas, HintSource, HintsLeft};

@@ -8,10 +8,8 @@ use std::time::Duration;
 use super::{Replicas, TieredRecord};
 use crate::batch::{RecordChange, check_key, check_value};
 use crate::error::{EngineError, Result};
-use crate::format::keys;
-use crate::format::record::RecordKind;
+use crate::format::record::{RecordKind, RecordRef};
 use crate::lease::{Holder, RangeLease};
-use crate::mover::{Candidate, CopyAs};
 use crate::placement::MAX_COUNT;
 use crate::range::KeyRange;
 
@@ -32,7 +30,7 @@ impl Replicas {
                 lease => Some(lease?),
             };
         self.locks.fences.admit(&range, false)?;
-        let by_tier = self.assign_tiers(records, lease.is_some())?;
+        let by_tier = self.assign_tiers(records, lease.as_ref())?;
         // The lease ends here, because the write to the fastest tier may wait for an eviction.
         if let Some(lease) = lease {
             let _loading = self.locks.loading.raise(&self.locks.stripes, &range, "loaded");
@@ -62,14 +60,20 @@ impl Replicas {
     }
 
     /// The records whose keys are absent, by tier.
-    fn assign_tiers<'a>(&self, records: &'a [TieredRecord], is_leased: bool) -> Result<Vec<Vec<&'a TieredRecord>>> {
+    fn assign_tiers<'a>(
+        &self,
+        records: &'a [TieredRecord],
+        lease: Option<&RangeLease>,
+    ) -> Result<Vec<Vec<&'a TieredRecord>>> {
         let mut room: Vec<u64> = (0..self.storage.tiers.len()).map(|tier| self.room_for_load(tier)).collect();
         let mut by_tier = vec![Vec::new(); room.len()];
+        let is_vacant = lease.is_some_and(|lease| self.storage.is_vacant(lease));
         for record in records {
             let bytes = (record.key.len() + record.value.len()) as u64;
-            let tier = match self.reader.find(&record.key)? {
+            let found = if is_vacant { None } else { self.reader.find(&record.key)? };
+            let tier = match found {
                 Some(found) if found.kind != RecordKind::Tombstone => continue,
-                None if is_leased => nearest_with_room(&room, self.storage.tier_for_rank(record.rank), bytes),
+                None if lease.is_some() => nearest_with_room(&room, self.storage.tier_for_rank(record.rank), bytes),
                 _ => 0,
             };
             room[tier] = room[tier].saturating_sub(bytes);
@@ -85,17 +89,17 @@ impl Replicas {
         if self.storage.accepts_moves(tier) { limit.saturating_sub(occupancy.used) } else { 0 }
     }
 
+    /// Even a few records get a file. A flushed memtable would span the ranges that are still to be loaded, and keep their files out
+    /// of the last level.
     fn load_slower(&self, lease: &RangeLease, tier: usize, records: &[&TieredRecord], version: u64) -> Result<()> {
-        let candidate = |record: &&TieredRecord| Candidate {
-            data_key: keys::encode(&record.key).to_vec(),
-            kind: RecordKind::Value,
-            version,
-            attributes: record.attributes,
-            payload: record.value.to_vec(),
-        };
-        let candidates: Vec<_> = records.iter().map(candidate).collect();
-        let copies: Vec<_> = candidates.iter().map(|candidate| (candidate, CopyAs::Value)).collect();
-        self.mover.copy_down(lease, tier, &copies).map(drop)
+        if records.is_empty() {
+            return Ok(());
+        }
+        let records = records.iter().map(|record| {
+            let (kind, attributes) = (RecordKind::Value, record.attributes);
+            (&record.key[..], RecordRef { kind, version, attributes, payload: &record.value[..] })
+        });
+        self.storage.ingest_records(lease, tier, records)
     }
 }
 

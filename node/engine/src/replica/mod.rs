@@ -9,6 +9,8 @@ mod export;
 mod hash;
 mod install;
 mod load;
+#[cfg(test)]
+mod load_test;
 mod manifest;
 mod packing;
 mod patch;

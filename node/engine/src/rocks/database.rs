@@ -238,6 +238,11 @@ impl Database {
         Arc::clone(&self.file_options[index].load().exported)
     }
 
+    /// As [`export_options`](Self::export_options), for values that are not [repetitive](super::is_repetitive).
+    pub(crate) fn fast_options(&self, index: usize) -> Arc<Options> {
+        Arc::clone(&self.file_options[index].load().fast)
+    }
+
     /// Changes how many flushes and compactions may run at once. Running ones finish.
     pub(crate) fn set_job_limits(&self, jobs: JobLimits) -> Result<()> {
         let (flushes, compactions) = (jobs.flushes.to_string(), jobs.compactions.to_string());

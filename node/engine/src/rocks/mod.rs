@@ -33,6 +33,7 @@ pub(crate) use batching::{Compactions, Levels, SAMPLE_BYTES};
 pub(crate) use compaction::Purge;
 pub(crate) use damage::{file_number_in, is_unreadable};
 pub(crate) use database::{Database, Opened, Opening, TierHandle};
+pub(crate) use file_options::{REPETITION_SAMPLE_BYTES, is_repetitive};
 pub(crate) use files::{FileFacts, last_level};
 pub(crate) use listener::is_out_of_space;
 pub(crate) use record_set::RecordSet;

@@ -3,12 +3,16 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
+use rocksdb::{Options, SstFileWriter};
+
 use super::Storage;
 use crate::environment::CrashPoint;
-use crate::error::{EngineError, Result, chain};
+use crate::error::{EngineError, Result, RocksContext, chain};
+use crate::format::keys;
+use crate::format::record::{self, RecordRef};
 use crate::guard::Guard;
 use crate::lease::RangeLease;
-use crate::rocks::is_unreadable;
+use crate::rocks::{REPETITION_SAMPLE_BYTES, is_repetitive, is_unreadable};
 use crate::tier::identity;
 
 impl Storage {
@@ -21,6 +25,56 @@ impl Storage {
     /// A number for a file to ingest, unique in this opening.
     fn next_file_number(&self) -> u64 {
         self.file_number.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Ingests at least one record as a file. Their user keys ascend.
+    pub(crate) fn ingest_records<'a>(
+        &self,
+        lease: &RangeLease,
+        to: usize,
+        records: impl Iterator<Item = (&'a [u8], RecordRef<'a>)> + Clone,
+    ) -> Result<()> {
+        let values = records.clone().map(|(_, record)| record.payload);
+        let stride = values.clone().map(<[u8]>::len).sum::<usize>() / REPETITION_SAMPLE_BYTES;
+        let options = if is_repetitive(values.step_by(stride.max(1))) {
+            self.database.tier_options(to)
+        } else {
+            self.database.fast_options(to)
+        };
+        self.write_and_ingest(lease, to, &options, |writer| {
+            let (mut data_key, mut buffer) = (Vec::new(), Vec::new());
+            for (key, RecordRef { kind, version, attributes, payload }) in records {
+                keys::encode_into(key, &mut data_key);
+                record::encode_with(kind, version, attributes, payload, &mut buffer);
+                writer.put(&data_key, &buffer).attempting("write a file for a slower tier")?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Ingests the file that `fill` writes.
+    pub(crate) fn write_and_ingest(
+        &self,
+        lease: &RangeLease,
+        to: usize,
+        options: &Options,
+        fill: impl FnOnce(&mut SstFileWriter<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let (file, mut writer) = (self.incoming_file(to, lease.generation()), SstFileWriter::create(options));
+        let opened = writer.open(&file).attempting("create a file for a slower tier");
+        let ingested = opened.and_then(|()| {
+            fill(&mut writer)?;
+            writer.finish().attempting("sync a file for a slower tier")?;
+            self.tiers[to].medium_write(&*self.environment.clock, writer.file_size());
+            self.environment.pass(CrashPoint::FileWritten)?;
+            self.ingest_synced(lease, to, vec![file.clone()])
+        });
+        if ingested.is_err() {
+            // Else every failed try would leave its file until the store opens next, most of all on a full device. What
+            // was ingested has a name of its own.
+            let _ = std::fs::remove_file(&file);
+        }
+        ingested
     }
 
     /// Ingests files after syncing the log past what they contain: ingestion is durable at once, and without the sync

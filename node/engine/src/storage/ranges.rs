@@ -5,6 +5,7 @@ use rocksdb::BottommostLevelCompaction;
 use super::Storage;
 use crate::error::Result;
 use crate::format::keys;
+use crate::lease::RangeLease;
 use crate::range::KeyRange;
 
 impl Storage {
@@ -25,6 +26,15 @@ impl Storage {
             if bytes == 0 { 0.0 } else { records / bytes as f64 }
         };
         (0..self.database.tier_count()).map(density).collect()
+    }
+
+    /// Whether a leased range has no record, tombstone or lost key for certain. Takes one seek in each tier.
+    pub(crate) fn is_vacant(&self, lease: &RangeLease) -> bool {
+        let (start, end) = keys::bounds(lease.range());
+        let quarantine = self.quarantine.view();
+        self.buffered.pending() == 0
+            && !(0..self.tiers.len()).any(|tier| self.database.may_have_records(tier, Some((&start[..], &end[..]))))
+            && quarantine.first_in(lease.range(), false).is_none()
     }
 
     /// Deletes a range of one tier.

@@ -79,8 +79,16 @@ impl Codecs {
         self.with_lz4_for(|codec| codec == Codec::Snappy)
     }
 
+    /// For values without repetitions, which higher levels search in vain.
+    pub(crate) fn fast(&self) -> Self {
+        self.map(|codec| if matches!(codec, Codec::Zstd(_)) { Codec::Zstd(1) } else { codec })
+    }
+
     fn with_lz4_for(&self, is_replaced: impl Fn(Codec) -> bool) -> Self {
-        let replace = |codec| if is_replaced(codec) { Codec::Lz4 } else { codec };
+        self.map(|codec| if is_replaced(codec) { Codec::Lz4 } else { codec })
+    }
+
+    fn map(&self, replace: impl Fn(Codec) -> Codec) -> Self {
         Self::new(replace(self.default)).with_levels(self.per_level.iter().copied().map(replace))
     }
 
