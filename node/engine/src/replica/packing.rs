@@ -13,10 +13,12 @@ use crate::format::record::{self, RecordKind, RecordRef};
 use crate::quarantine::Entry;
 use crate::range::KeyRange;
 use crate::read::Reader;
-use crate::rocks::{PART_BYTES, TableStream};
+use crate::rocks::{PART_BYTES, REPETITION_SAMPLE_BYTES, TableStream, is_repetitive};
 
 /// A file is ended after so many bytes of records, as the largest of a tier's own.
 const FILE_BYTES: u64 = 64 << 20;
+/// Bounds a sample whose values are much shorter than their keys.
+const MAX_SAMPLE_BYTES: usize = 128 << 10;
 
 /// An export as far as it is.
 pub(super) struct Packing {
@@ -24,6 +26,8 @@ pub(super) struct Packing {
     lost: Vec<Entry>,
     /// By tier.
     open: Vec<Option<Table>>,
+    /// By tier. Empty while the tier has an open table.
+    samples: Vec<Sample>,
     /// Those that have ended and of which something is left.
     ended: VecDeque<Table>,
     files: Vec<ExportFile>,
@@ -51,12 +55,22 @@ struct Table {
     checksum: Xxh3,
 }
 
+/// The first records of a table, which decide its compression.
+#[derive(Default)]
+struct Sample {
+    /// Data keys and encoded records.
+    records: Vec<(Vec<u8>, Vec<u8>)>,
+    record_bytes: usize,
+    payload_bytes: usize,
+}
+
 impl Packing {
     pub(super) fn new(reader: &Reader, range: KeyRange) -> Self {
         Self {
             range,
             lost: Vec::new(),
             open: reader.storage.tiers.iter().map(|_| None).collect(),
+            samples: reader.storage.tiers.iter().map(|_| Sample::default()).collect(),
             ended: VecDeque::new(),
             files: Vec::new(),
             hasher: RangeHasher::default(),
@@ -89,7 +103,7 @@ impl Packing {
             match &mut self.stage {
                 Stage::Records => {
                     if feed(self)?.is_none() {
-                        self.end_tables()?;
+                        self.end_tables(reader)?;
                     }
                 }
                 Stage::Ending => self.stage = Stage::Ended(self.last_parts(reader)?),
@@ -109,9 +123,12 @@ impl Packing {
         self.open.iter_mut().flatten().find_map(|table| table.take().transpose()).transpose()
     }
 
-    fn end_tables(&mut self) -> Result<()> {
+    fn end_tables(&mut self, reader: &Reader) -> Result<()> {
         self.stage = Stage::Ending;
-        (0..self.open.len()).try_for_each(|tier| self.end_table(tier))
+        (0..self.open.len()).try_for_each(|tier| {
+            self.begin_table(reader, tier)?;
+            self.end_table(tier)
+        })
     }
 
     pub(super) fn add(&mut self, reader: &Reader, data_key: &[u8], record: RecordRef<'_>, tier: usize) -> Result<()> {
@@ -122,17 +139,26 @@ impl Packing {
         self.hasher.add(keys::decode(data_key).unwrap_or(data_key), version, attributes, payload);
         self.highest_version = self.highest_version.max(version);
         record::encode_with(RecordKind::Value, version, attributes, payload, &mut self.buffer);
-        let table = match &mut self.open[tier] {
-            Some(table) => table,
-            slot => {
-                self.tables_begun += 1;
-                slot.insert(Table::begin(reader, tier, self.tables_begun)?)
-            }
-        };
-        table.stream.put(data_key, &self.buffer)?;
-        table.file.records += 1;
-        table.record_bytes += (data_key.len() + self.buffer.len()) as u64;
-        if table.record_bytes >= FILE_BYTES { self.end_table(tier) } else { Ok(()) }
+        if let Some(table) = &mut self.open[tier] {
+            table.put(data_key, &self.buffer)?;
+            return if table.record_bytes >= FILE_BYTES { self.end_table(tier) } else { Ok(()) };
+        }
+        let sample = &mut self.samples[tier];
+        sample.record_bytes += data_key.len() + self.buffer.len();
+        sample.payload_bytes += payload.len();
+        sample.records.push((data_key.to_vec(), std::mem::take(&mut self.buffer)));
+        let is_full = sample.payload_bytes >= REPETITION_SAMPLE_BYTES || sample.record_bytes >= MAX_SAMPLE_BYTES;
+        if is_full { self.begin_table(reader, tier) } else { Ok(()) }
+    }
+
+    /// Opens a table with the tier's sample, if it has one.
+    fn begin_table(&mut self, reader: &Reader, tier: usize) -> Result<()> {
+        let sample = std::mem::take(&mut self.samples[tier]);
+        if !sample.records.is_empty() {
+            self.tables_begun += 1;
+            self.open[tier] = Some(Table::begin(reader, tier, self.tables_begun, &sample)?);
+        }
+        Ok(())
     }
 
     fn end_table(&mut self, tier: usize) -> Result<()> {
@@ -165,11 +191,22 @@ impl Packing {
 }
 
 impl Table {
-    fn begin(reader: &Reader, tier: usize, number: u64) -> Result<Self> {
+    fn begin(reader: &Reader, tier: usize, number: u64, sample: &Sample) -> Result<Self> {
         let rank = reader.storage.tiers[tier].identity.rank;
         let file = ExportFile { name: format!("{rank:04}-{number:012}.sst"), rank, records: 0, bytes: 0, checksum: 0 };
-        let stream = TableStream::begin(&reader.storage.database.export_options(tier))?;
-        Ok(Self { stream, file, record_bytes: 0, checksum: Xxh3::new() })
+        let payloads = sample.records.iter().filter_map(|(_, encoded)| Some(record::decode(encoded).ok()?.payload));
+        let database = &reader.storage.database;
+        let options = if is_repetitive(payloads) { database.export_options(tier) } else { database.fast_options(tier) };
+        let mut table = Self { stream: TableStream::begin(&options)?, file, record_bytes: 0, checksum: Xxh3::new() };
+        sample.records.iter().try_for_each(|(data_key, encoded)| table.put(data_key, encoded))?;
+        Ok(table)
+    }
+
+    fn put(&mut self, data_key: &[u8], encoded: &[u8]) -> Result<()> {
+        self.stream.put(data_key, encoded)?;
+        self.file.records += 1;
+        self.record_bytes += (data_key.len() + encoded.len()) as u64;
+        Ok(())
     }
 
     fn take(&mut self) -> Result<Option<ExportPart>> {
