@@ -54,6 +54,7 @@ impl Engine {
     }
 
     /// As [`apply_changes`](Self::apply_changes). The changes at the ascending positions `bulk` may go directly to the slowest tier.
+    /// If that is all of them, a crash may keep the changes without the caller's records, so the batch must be safe to replay.
     /// Internal to Thermocline.
     ///
     /// # Errors

@@ -34,7 +34,10 @@ impl Replicas {
             self.storage.allow_attributes()?;
         }
         let timer = self.storage.stats.write_timer(&self.storage.environment);
-        if let Some(lease) = self.mover.lease_bypass(changes, bulk)
+        if self.ingest_sorted(changes, bulk)? {
+            let batch = self.stage_changes(&[], |_| 0, records)?;
+            self.storage.database.write(&batch, &self.storage.database.wal, "apply replicated changes")?;
+        } else if let Some(lease) = self.mover.lease_bypass(changes, bulk)
             && let Ok(effect) = lease.effect("bypassing the faster tiers")
         {
             let stripes = self.lock_changes(changes)?;

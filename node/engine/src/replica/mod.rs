@@ -14,6 +14,7 @@ mod load_test;
 mod manifest;
 mod packing;
 mod patch;
+mod sorted;
 mod stage;
 mod tiered;
 mod watches;
@@ -30,6 +31,8 @@ pub use stage::StagedExport;
 pub use tiered::{TieredPage, TieredRecord};
 
 use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::capacity::Capacity;
 use crate::locks::Locks;
@@ -49,6 +52,8 @@ pub(crate) struct Replicas {
     writer: Arc<Writer>,
     mover: Arc<Mover>,
     watches: watches::Watches,
+    /// How many more small sorted batches of an import become files.
+    small_files_allowed: Mutex<u32>,
 }
 
 impl Replicas {
@@ -70,6 +75,7 @@ impl Replicas {
             writer: Arc::clone(writer),
             mover: Arc::clone(mover),
             watches: watches::Watches::default(),
+            small_files_allowed: Mutex::default(),
         }
     }
 }

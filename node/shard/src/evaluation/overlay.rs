@@ -28,7 +28,9 @@ pub(crate) struct Overlay {
     /// One for each change.
     pub(crate) causes: Vec<Cause>,
     /// The positions of the changes that belong to a bulk load, ascending.
-    pub(crate) bulk: Vec<usize>,
+    bulk: Vec<usize>,
+    /// Whether an operation has read the store.
+    is_read: bool,
     /// The latest change of each key among the first `indexed`. Blind writes never need it.
     latest: BTreeMap<Bytes, usize>,
     indexed: usize,
@@ -54,6 +56,11 @@ impl Overlay {
         attributes.expires_at_ms
     }
 
+    /// The positions of the changes that the store may keep before the applied index. None after a read, whose replay would see them.
+    pub(crate) fn bulk(&self) -> &[usize] {
+        if self.is_read { &[] } else { &self.bulk }
+    }
+
     /// The keys whose changes clients can see, with repeats.
     pub(crate) fn written_keys(&self) -> impl Iterator<Item = &Bytes> {
         self.changes
@@ -67,6 +74,7 @@ impl Overlay {
         let unindexed = self.changes.iter().enumerate().skip(self.indexed);
         self.latest.extend(unindexed.map(|(position, change)| (change.key.clone(), position)));
         self.indexed = self.changes.len();
+        self.is_read = true;
         Overlaid { overlay: self, store }
     }
 
@@ -120,5 +128,19 @@ impl<S: RecordSource> RecordSource for Overlaid<'_, S> {
 
     fn before_long_work(&self) -> Result<(), EngineError> {
         self.store.before_long_work()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_that_has_read_the_store_has_no_bulk_changes() {
+        let mut overlay = Overlay::default();
+        overlay.stage(Change { bulk: true, ..Change::default() }, 0, (1, 0), Cause::Change);
+        assert_eq!(overlay.bulk(), [0_usize]);
+        assert!(!overlay.over(&()).has_change(b"other"));
+        assert!(overlay.bulk().is_empty());
     }
 }

@@ -64,7 +64,7 @@ impl<S: ShardStore> Machine<S> {
             (position, recorder.spool(position, recorded))
         });
         self.published.invalidate_watches(overlay.written_keys());
-        let written = self.store.apply_with_bulk(&overlay.changes, &overlay.bulk, &records);
+        let written = self.store.apply_with_bulk(&overlay.changes, overlay.bulk(), &records);
         written.map_err(|source| MachineError::Store { replica, source })?;
         if let Some((recorder, (position, frame))) = self.recording.recorder.as_mut().zip(spooled) {
             recorder.publish(position, frame);

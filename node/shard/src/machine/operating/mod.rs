@@ -66,7 +66,9 @@ impl<S: ShardStore> Machine<S> {
         // A range delete goes to the store at once, before the applied index. It must be alone, so that a replay is harmless.
         let may_delete_range =
             matches!(&entry.effects[..], [only] if matches!(kind_of(only), Some(Kind::DeleteRange(_))));
-        if may_delete_range || batch.overlay.bytes > OUTPUT_BYTES {
+        // So may bulk changes. An earlier entry, such as a hash, must not be replayed over them.
+        let begins_bulk = batch.overlay.changes.is_empty() && entry.effects.iter().any(is_bulk);
+        if may_delete_range || begins_bulk || batch.overlay.bytes > OUTPUT_BYTES {
             self.write(batch)?;
         }
         self.pass_time(election, entry.at_millis, batch);
@@ -158,6 +160,10 @@ impl<S: ShardStore> Machine<S> {
         scope.progress.is_carried_out = !matches!(outcome, Outcome::Obstacle(_));
         Ok(outcome)
     }
+}
+
+fn is_bulk(effect: &wire::Effect) -> bool {
+    matches!(kind_of(effect), Some(Kind::Update(update)) if update.changes.first().is_some_and(|change| change.bulk))
 }
 
 fn kind_of(effect: &wire::Effect) -> Option<&Kind> {
