@@ -25,6 +25,10 @@ const CHARGED_SHARE: u64 = 4096;
 const LOAD_GROWTH: u64 = 4;
 /// The merge of a load is given up when writes have interrupted it this often.
 const LOAD_ATTEMPTS: u32 = 4;
+/// A smaller tier has many small files only after a load.
+const FRAGMENTED_TIER: u64 = 256 << 20;
+/// The last level is searched for small files again when their number has grown by this part.
+const SEARCH_GROWTH: u64 = 64;
 
 /// Runs until the store closes.
 pub(crate) fn run_merger(mover: &Mover, tier: usize) {
@@ -56,6 +60,8 @@ struct Merger<'a> {
     is_merging_load: bool,
     interruptions: u32,
     resumes_at: Duration,
+    /// The fewest files of the last level since it had no small ones to merge.
+    searched_files: u64,
 }
 
 impl<'a> Merger<'a> {
@@ -71,6 +77,7 @@ impl<'a> Merger<'a> {
             is_merging_load: false,
             interruptions: 0,
             resumes_at: Duration::ZERO,
+            searched_files: 0,
         }
     }
 
@@ -92,9 +99,37 @@ impl<'a> Merger<'a> {
         match due {
             Some(merge) if merge.from > 0 => return self.merge_files(merge, now),
             Some(_) if !drains => self.forget(),
+            None if tier > 0 && now >= self.resumes_at => return self.merge_small_files(now),
             _ => {}
         }
         Ok(false)
+    }
+
+    fn merge_small_files(&mut self, now: Duration) -> Result<bool> {
+        let (mover, tier) = (self.mover, self.tier);
+        let (database, clock) = (&mover.storage.database, &mover.storage.environment.clock);
+        let files = database.last_level_files(tier);
+        self.searched_files = self.searched_files.min(files);
+        if files <= self.searched_files + self.searched_files / SEARCH_GROWTH
+            || (database.file_bytes(tier) < FRAGMENTED_TIER && mover.storage.stats.loaded.sum() == 0)
+            || !self.may_compact()
+        {
+            return Ok(false);
+        }
+        let evictor = mover.control.evictors.get(tier).map(|evictor| evictor.try_lock_for(LOOK_EVERY));
+        if matches!(evictor, Some(None)) {
+            return Ok(false);
+        }
+        let started = clock.monotonic();
+        let has_merged = match database.merge_small_files(tier, self.room()) {
+            Err(error) if is_conflict(&error) => false,
+            merged => merged?,
+        };
+        self.searched_files = if has_merged { 0 } else { files };
+        if has_merged && self.traffic.is_busy() {
+            self.resumes_at = now + clock.monotonic().saturating_sub(started) * TIME_SHARE;
+        }
+        Ok(has_merged)
     }
 
     fn due(&mut self, now: Duration) -> Result<Option<Merge>> {
@@ -180,9 +215,7 @@ impl<'a> Merger<'a> {
             // The tier lacks the room, unless the level has just emptied.
             Ok(None) if self.merges()?.iter().any(|other| other.from == merge.from) => self.forget(),
             Ok(None) => {}
-            // Another compaction holds or has replaced a file.
-            Err(EngineError::Rocks { source, .. })
-                if matches!(source.kind(), ErrorKind::Aborted | ErrorKind::InvalidArgument) => {}
+            Err(error) if is_conflict(&error) => {}
             Err(error) => return Err(error),
         }
         Ok(false)
@@ -193,6 +226,12 @@ impl<'a> Merger<'a> {
         (self.costs, self.read_only_cost, self.merges_when_idle) = (ReadCosts::default(), 0, false);
         (self.settled_bytes, self.interruptions) = (self.mover.storage.database.file_bytes(self.tier), 0);
     }
+}
+
+/// Whether another compaction holds or has replaced a file.
+fn is_conflict(error: &EngineError) -> bool {
+    let EngineError::Rocks { source, .. } = error else { return false };
+    matches!(source.kind(), ErrorKind::Aborted | ErrorKind::InvalidArgument)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use rocksdb::BottommostLevelCompaction;
 use super::*;
 use crate::mover::race_test::open;
 use crate::rocks::{Compactions, Levels};
-use crate::{Cancel, Durability, Engine, KeyRange, MoveRequest, ScanOptions};
+use crate::{Cancel, Durability, Engine, KeyRange, MoveRequest, ScanOptions, TieredRecord};
 
 /// Moves 24 MB to the slow tier, as overlapping runs that RocksDB itself would not merge.
 fn load(engine: &Engine) {
@@ -104,4 +104,18 @@ fn the_fast_tier_is_merged_when_it_idles_after_reads_but_not_after_writes() {
     assert!(waits(80..110), "within 30 s of the reads");
     assert!(!waits(110..111));
     assert!(is_merged_within(&mut merger, 111..6000, || ()));
+}
+
+#[test]
+fn the_tiny_files_of_loads_are_merged_with_the_same_records() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 2);
+    for key in 0..200_u8 {
+        engine.load(&[TieredRecord::new(vec![key].into(), "value".into(), 20, 0)], 1).unwrap();
+    }
+    let before = engine.logical_hash(&KeyRange::all()).unwrap();
+    let mut merger = Merger::new(engine.mover(), 1);
+    assert_eq!([1, 2].map(|second| merger.step(Duration::from_secs(second)).unwrap()), [true, false]);
+    assert_eq!(engine.storage().database.last_level_files(1), 200 - 128 + 1);
+    assert_eq!(engine.logical_hash(&KeyRange::all()).unwrap(), before);
 }

@@ -113,7 +113,7 @@ impl Database {
     pub(crate) fn open(opening: Opening<'_>) -> Result<Opened> {
         let Opening { options, jobs, database, wal, mark, tiers, leaving } = opening;
         let caches = BlockCaches::new(tiers.iter().map(|tier| tier.profile.cache_bytes));
-        let open_files = tiers.iter().map(|t| t.profile.open_files).sum();
+        let open_files = options.tiers.iter().map(tuning::wanted_open_files).fold(0, u32::saturating_add);
         let open_files = tuning::affordable(open_files, TableFileLimits::of_process());
         let mut rocks = tuning::database(options, &wal, open_files, jobs);
         let events = Arc::new(BackgroundEvents::default());

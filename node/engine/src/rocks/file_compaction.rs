@@ -7,6 +7,7 @@ use rocksdb::{ColumnFamilyMetaDataOptions, CompactionOptions, DBCompressionType}
 
 use super::damage::file_number_in;
 use super::database::Database;
+use super::small_files;
 use crate::error::{Result, RocksContext};
 use crate::format::keys;
 use crate::range::KeyRange;
@@ -66,6 +67,25 @@ impl Database {
         }
         compactions.compact(step.iter().map(|file| file.name.clone()), to, compactions.dense_bytes())?;
         Ok(Some(bytes))
+    }
+
+    pub(crate) fn last_level_files(&self, tier: usize) -> u64 {
+        self.property(tier, &format!("rocksdb.num-files-at-level{LAST_LEVEL}"))
+    }
+
+    /// Merges one group of [small files](small_files) in the last level, within `room` bytes. Returns whether it has.
+    pub(crate) fn merge_small_files(&self, tier: usize, room: u64) -> Result<bool> {
+        let Some(_shared) = self.manual[tier].try_share() else { return Ok(false) };
+        let compactions = FileCompactions { database: self, tier, compresses: true };
+        let ((start, end), file_bytes) = (keys::bounds(&KeyRange::all()), compactions.dense_bytes());
+        let mut files = compactions.files(&start, &end);
+        files.retain(|file| file.level == LAST_LEVEL);
+        let sizes: Vec<_> = files.iter().map(|file| (file_number_in(&file.name).unwrap_or(0), file.bytes)).collect();
+        let Some(group) = small_files::next_group(&sizes, file_bytes).filter(|_| 2 * file_bytes <= room) else {
+            return Ok(false);
+        };
+        compactions.compact(files[group].iter().map(|file| file.name.clone()), LAST_LEVEL, 2 * file_bytes)?;
+        Ok(true)
     }
 }
 

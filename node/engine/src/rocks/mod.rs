@@ -22,6 +22,7 @@ mod record_set;
 mod retuning;
 mod scale;
 mod shape;
+mod small_files;
 mod sst_files;
 mod synced;
 mod table_file;

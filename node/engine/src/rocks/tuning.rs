@@ -13,7 +13,7 @@ use crate::descriptors::{TableFileLimits, limit_table_files};
 use crate::error::{Result, RocksContext};
 use crate::limits::READAHEAD_BYTES;
 use crate::options::EngineOptions;
-use crate::tier::{Codec, Codecs, Profile};
+use crate::tier::{Codec, Codecs, Profile, TierSpec};
 use crate::tuning::{JobLimits, parallelism};
 
 /// Files in level 0 of the fastest tier from which RocksDB slows writers down ...
@@ -40,6 +40,16 @@ pub(super) fn stall_triggers(on: bool) -> [(&'static str, String); 4] {
 
 /// The least that RocksDB works with.
 const LEAST_OPEN_FILES: u32 = 64;
+
+/// The files of a large tier are at least this large on average.
+const BYTES_PER_OPEN_FILE: u64 = 32 << 20;
+
+/// The default of a medium grows with the tier. Any other number is a limit.
+pub(super) fn wanted_open_files(tier: &TierSpec) -> u32 {
+    let stated = tier.profile.open_files;
+    let by_size = u32::try_from(tier.settings.size_bytes / BYTES_PER_OPEN_FILE).unwrap_or(u32::MAX);
+    if stated == Profile::for_medium(tier.medium).open_files { stated.max(by_size) } else { stated }
+}
 
 /// The table files that stay open: as many as the profiles want, within the engine's share of the open file limit.
 pub(super) fn affordable(wanted: u32, limits: TableFileLimits) -> u32 {
@@ -241,6 +251,16 @@ const fn kind(codec: Codec) -> DBCompressionType {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_default_of_open_files_grows_with_the_tier() {
+        let wanted = [(1 << 30, 1000), (10 << 40, 1000), (10 << 40, 64)].map(|(bytes, open_files)| {
+            let mut tier = TierSpec::new("cold", 20, crate::Medium::Hdd, "cold", bytes);
+            tier.profile.open_files = open_files;
+            wanted_open_files(&tier)
+        });
+        assert_eq!(wanted, [1000, 327_680, 64]);
+    }
 
     #[test]
     fn table_files_leave_half_of_the_open_files_to_everything_else() {
