@@ -147,6 +147,8 @@ impl Facade {
 
     fn engine_status(&self, storage: &StorageFigures) -> v1::NodeStatus {
         let mut status = convert::status(&storage.stats, self.policy.lock().paused);
+        status.memory_needed_bytes =
+            self.engine.memory_needed().map_or(0, |bytes| memory::limit_for_engine(bytes, self.cluster.is_some()));
         for (index, (tier, forecast)) in status.tiers.iter_mut().zip(&storage.forecasts).enumerate() {
             tier.forecast = Some(convert::forecast(forecast, index + 1 == storage.forecasts.len()));
             tier.cost_per_gib_month = self.metrics.tier_prices.lock().get(&tier.name).copied();

@@ -164,7 +164,7 @@ fn watch_space(components: &Components, interval: Duration) {
         components.storage.refresh_space();
         components.reader.fit_caches();
         components.update_forecast();
-        if let Err(error) = components.storage.database.fit_files() {
+        if let Err(error) = components.storage.database.fit_files(components.reader.cache_split.blocks) {
             tracing::debug!(error = %chain(&error), "cannot change the file size of a tier; retrying");
         }
     }

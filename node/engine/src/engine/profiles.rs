@@ -1,5 +1,7 @@
 //! The profiles of an open store's tiers. They share its memory, so a change of one may change the others.
 
+use std::sync::atomic::Ordering;
+
 use super::{Components, Engine};
 use crate::error::Result;
 use crate::read::elastic::ElasticCache;
@@ -62,6 +64,16 @@ impl Engine {
     #[must_use]
     pub fn elastic_cache(&self) -> ElasticCache {
         ElasticCache::new(&self.components.reader.row_cache)
+    }
+
+    /// The `memory_bytes` whose block caches would hold all indexes and filters; `None` while they fit. Does no I/O.
+    /// Internal to Thermocline.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory_needed(&self) -> Option<u64> {
+        let cache_bytes = self.components.storage.database.needed_cache_bytes.load(Ordering::Relaxed);
+        // The inverse of `Profile::scaled`.
+        (cache_bytes > 0).then_some(cache_bytes.saturating_mul(3))
     }
 
     /// Has a tier make its next write buffers and files by another profile; files that are there change when they are compacted.

@@ -20,7 +20,7 @@ const BYTES_PER_INDEX_BYTE: [u64; 2] = [400, 800];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CacheSplit {
     pub(crate) rows: u64,
-    blocks: u64,
+    pub(crate) blocks: u64,
     /// The slower tiers' part of `blocks`.
     slower_blocks: u64,
     /// Whether the options state the size of either cache.

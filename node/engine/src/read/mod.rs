@@ -36,7 +36,7 @@ pub(crate) struct Reader {
     pub(crate) row_cache: Arc<RowCache>,
     pub(crate) prefetch: Prefetch,
     pub(crate) part_readers: PartReaders,
-    cache_split: CacheSplit,
+    pub(crate) cache_split: CacheSplit,
     held_ranges: HeldRanges,
     in_flight: InFlight,
 }

@@ -25,6 +25,12 @@ impl BlockCaches {
         self.0.iter().map(|cache| cache.get_usage() as u64).sum()
     }
 
+    /// The pinned bytes of the slower tiers, if they exceed `limit`. Counting them visits every entry.
+    pub(super) fn pinned_beyond(&self, limit: u64) -> Option<u64> {
+        let cache = &self.0[1];
+        (cache.get_usage() as u64 > limit).then(|| cache.get_pinned_usage() as u64).filter(|pinned| *pinned > limit)
+    }
+
     /// In bytes: of the fastest tier, and of the others.
     pub(crate) fn capacities(&self) -> [u64; 2] {
         self.0.each_ref().map(|cache| cache.get_capacity() as u64)

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -91,6 +91,8 @@ pub(crate) struct Database {
     pub(crate) parallelism: u32,
     options: Options,
     pub(crate) caches: BlockCaches,
+    /// The size of the caches that would hold all indexes and filters; 0 while they fit.
+    pub(crate) needed_cache_bytes: AtomicU64,
     pub(super) synced: Synced,
     pub(super) manifest: ManifestMark,
     pub(crate) events: Arc<BackgroundEvents>,
@@ -182,6 +184,7 @@ impl Database {
             parallelism: parallelism(options.memory_bytes),
             options: rocks,
             caches,
+            needed_cache_bytes: AtomicU64::new(0),
             synced,
             manifest,
             events,

@@ -31,11 +31,14 @@ pub(super) fn options(profile: &Profile, codecs: &Codecs, shape: &Shape) -> [(&'
         ("compression", name(codecs.default_codec()).to_owned()),
         ("compression_per_level", codecs.levels().map(name).collect::<Vec<_>>().join(":")),
         ("compression_opts", zstandard),
-        ("block_based_table_factory", table(profile, shape.is_partitioned)),
+        ("block_based_table_factory", table(profile, shape)),
     ]
 }
 
-fn table(profile: &Profile, is_partitioned: bool) -> String {
+fn table(profile: &Profile, shape: &Shape) -> String {
+    let is_partitioned = shape.is_partitioned;
+    // No tier is opened with pinning: a corrupt pinned block would keep the store from opening.
+    let pinning = if shape.is_pinned { "kAll" } else { "kFallback" };
     let (filter, index, restarts) = match (profile.filter_bits, profile.ribbon) {
         (0, _) => ("nullptr".to_owned(), "kDataBlockBinarySearch", DEFAULT_RESTART_INTERVAL),
         (bits, true) => (format!("ribbonfilter:{bits}:-1"), "kDataBlockBinarySearch", DEFAULT_RESTART_INTERVAL),
@@ -47,6 +50,7 @@ fn table(profile: &Profile, is_partitioned: bool) -> String {
     format!(
         "{{block_size={block};max_auto_readahead_size={readahead};filter_policy={filter};\
          data_block_index_type={index};block_restart_interval={restarts};\
+         metadata_cache_options={{unpartitioned_pinning={pinning}}};\
          index_type={index_type};partition_filters={is_partitioned}}}"
     )
 }

@@ -18,6 +18,8 @@ pub(super) struct Shape {
     pub(super) base_level_bytes: u64,
     /// Whether indexes and filters are partitioned.
     pub(super) is_partitioned: bool,
+    /// Whether they stay in the cache while their file is open.
+    pub(super) is_pinned: bool,
 }
 
 impl Shape {
@@ -37,13 +39,14 @@ impl Shape {
             file_bytes,
             base_level_bytes,
             is_partitioned: false,
+            is_pinned: false,
         }
     }
 
     /// The shape of a tier that has grown.
-    pub(super) fn at(self, Scale { file_bytes, is_partitioned }: Scale) -> Self {
+    pub(super) fn at(self, Scale { file_bytes, is_partitioned, is_pinned }: Scale) -> Self {
         let base_level_bytes = self.base_level_bytes.max(file_bytes * BASE_LEVEL_FILES);
-        Self { file_bytes: self.file_bytes.max(file_bytes), base_level_bytes, is_partitioned, ..self }
+        Self { file_bytes: self.file_bytes.max(file_bytes), base_level_bytes, is_partitioned, is_pinned, ..self }
     }
 
     /// The bytes that a compaction below level 0 writes before it deletes its input.

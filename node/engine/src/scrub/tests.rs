@@ -261,7 +261,7 @@ fn partitioned_files_are_exported_scrubbed_and_repaired() {
     for kind in [BlockKind::Data, BlockKind::FilterPartition, BlockKind::Index] {
         let directory = tempfile::tempdir().unwrap();
         let (engine, export) = (open(directory.path()), directory.path().join("export"));
-        engine.storage().database.grow(0, Scale { file_bytes: 0, is_partitioned: true }).unwrap();
+        engine.storage().database.grow(0, Scale { is_partitioned: true, ..Scale::default() }).unwrap();
         // The filter and the index each need several partitions.
         let profile = Profile { filter_bits: 30, block_bytes: 1024, ..Profile::for_medium(Medium::Nvme) };
         engine.set_tier_profile_with("hot", profile, &Codecs::new(Codec::None)).unwrap();
