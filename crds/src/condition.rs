@@ -105,7 +105,7 @@ documented! {
     pub enum CapacityCondition {
         /// The pool cannot grow any further. Only a pool with `spec.autoscaling` has it.
         ScalingLimited,
-        /// No node reports that its filters and indexes have outgrown its memory.
+        /// No node reports that its filters and indexes have outgrown its memory. Absent from a cluster or pool until one does.
         FiltersFit,
     }
 }

@@ -52,7 +52,7 @@ fn attention(objects: &[Value]) -> Vec<Value> {
         }
         for condition in object["status"]["conditions"].as_array().into_iter().flatten() {
             let wrong = match text(&condition["type"]) {
-                "Ready" | "Available" | "InForce" => "False",
+                "Ready" | "Available" | "InForce" | "FiltersFit" => "False",
                 "Degraded" | "MediaDegraded" | "Progressing" | "ScalingLimited" => "True",
                 _ => continue,
             };

@@ -1,6 +1,7 @@
 //! What is told in the objects' status. Pure: the same view twice gives the same status, so that nothing is written.
 
 mod figures;
+mod filters;
 mod links;
 mod moves;
 mod node;
@@ -207,6 +208,7 @@ impl View<'_> {
             said(true, reason, troubles.join("; "))
         };
         self.set(to, ConditionType::Degraded, degraded, generation);
+        self.filters_fit(to, nodes, generation);
     }
 
     /// Why a group of nodes is unavailable although some of them serve.

@@ -111,6 +111,21 @@ fn a_fleet_that_serves_is_ready_with_the_generation_it_was_judged_at_and_said_on
 }
 
 #[test]
+fn filters_that_outgrow_the_memory_are_reported_with_the_amount_until_they_fit() {
+    let mut scene = scene("0.1.0");
+    for (needed, verdict, words) in [(768 << 20, "False", "memory to 768Mi"), (0, "True", "fit in memory")] {
+        scene.statuses.get_mut("main-0").unwrap().memory_needed_bytes = needed;
+        scene.settle();
+        for kind in [Kind::StorageCluster, Kind::StoragePool] {
+            let object = scene.objects.iter().find(|object| object.kind() == kind).unwrap().to_json().unwrap();
+            let found = &object["status"]["conditions"][4];
+            assert!(found["type"] == "FiltersFit" && found["status"] == verdict, "{found}");
+            assert!(found["message"].as_str().unwrap().contains(words), "{found}");
+        }
+    }
+}
+
+#[test]
 fn a_pool_with_too_little_memory_is_ready_and_degraded_with_the_minimum() {
     for (limit, degraded) in [("64Mi", "True"), ("256Mi", "False")] {
         let mut scene = scene("0.1.0");
