@@ -8,7 +8,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 
 use crate::error::Result;
-use crate::format::{ChunkRef, Page, TOMBSTONE, unhex};
+use crate::format::{ChunkRef, Page, TOMBSTONE, hex, unhex};
 use crate::manifest::{Manifest, PageRef};
 use crate::merge::{self, Batches};
 use crate::ranges::{self, RangeSet};
@@ -18,6 +18,8 @@ use crate::window::{windowed, windowed_by};
 use crate::{chunk, format};
 
 const SAMPLE_BYTES: u64 = 1 << 20;
+/// Of a larger index, only the manifest is sampled.
+const MAX_SAMPLED_PAGES: usize = 2048;
 
 pub(crate) struct Image {
     pub manifest: Manifest,
@@ -46,9 +48,14 @@ impl Image {
 
     /// Verifies each object before it yields a record of it. No batch is empty.
     pub(crate) fn records(&self, range: Range<Bytes>) -> Batches {
+        self.shared_records(range, 1)
+    }
+
+    /// [`records`](Self::records) for one of several concurrent `readers`.
+    pub(crate) fn shared_records(&self, range: Range<Bytes>, readers: u64) -> Batches {
         // Decoding takes a second copy.
-        let window = self.repository.window_bytes() / 2;
-        let mut records = self.download(&self.snapshot_pages(), range.clone(), window);
+        let window = self.repository.window_bytes() / 2 / readers;
+        let mut records = self.download(&self.snapshot_pages(&range), range.clone(), window);
         if let Some(overlay) = &self.manifest.overlay {
             let (base, changes) = (records, self.download(&overlay.changes, range.clone(), window / 2));
             let deleted = range_set(self.download(&overlay.deleted_ranges, ranges::all(), window));
@@ -77,10 +84,31 @@ impl Image {
         digests.try_collect().await
     }
 
+    /// The end and the heat digest of the source's shard with this key.
+    pub(crate) async fn heat_at(&self, key: &[u8]) -> Result<Option<(Bytes, Bytes)>> {
+        let key = hex(key);
+        let Some(shard) = self.manifest.shards.iter().find(|shard| key < shard.end_key) else { return Ok(None) };
+        let digest = self.repository.read::<Bytes>(&shard.heat).await?;
+        Ok(Some((unhex(&shard.end_key), digest)))
+    }
+
+    /// Ascending keys, with an estimate of the bytes near each.
+    pub(crate) async fn sizes(&self) -> Result<Vec<(Bytes, u64)>> {
+        let pages = self.pages().count();
+        if pages > MAX_SAMPLED_PAGES {
+            // Pages have about the same size.
+            let step = pages / MAX_SAMPLED_PAGES;
+            let bytes = self.manifest.summary.bytes / pages.div_ceil(step) as u64;
+            return Ok(self.pages().step_by(step).map(|page| (unhex(&page.last_key), bytes)).collect());
+        }
+        let samples = self.samples(ranges::all()).await?;
+        Ok(samples.into_iter().map(|sample| (sample.last_key, sample.bytes)).collect())
+    }
+
     /// Estimates the distribution of the data from the index, in ascending order. It errs upwards: overwritten and individually
     /// deleted records still count. A chunk that ends beyond the range is left out.
     pub(crate) async fn samples(&self, range: Range<Bytes>) -> Result<Vec<Sample>> {
-        let mut samples = self.sample_index(&self.snapshot_pages(), &range).await?;
+        let mut samples = self.sample_index(&self.snapshot_pages(&range), &range).await?;
         if let Some(overlay) = &self.manifest.overlay {
             let window = self.repository.window_bytes();
             let deleted = range_set(self.download(&overlay.deleted_ranges, ranges::all(), window)).await?;
@@ -106,12 +134,29 @@ impl Image {
 
     /// The first key after so many index pages of the snapshots.
     pub(crate) fn key_after_pages(&self, pages: u64) -> Bytes {
-        let last = self.manifest.shards.iter().flat_map(|shard| &shard.pages).take(pages as usize).last();
+        let last = self.pages().take(pages as usize).last();
         last.map_or_else(Bytes::new, |page| unhex(&format!("{}00", page.last_key)))
     }
 
-    fn snapshot_pages(&self) -> Vec<PageRef> {
-        self.manifest.shards.iter().flat_map(|shard| &shard.pages).cloned().collect()
+    /// The number of index pages that have only earlier keys.
+    pub(crate) fn pages_before(&self, key: &[u8]) -> u64 {
+        let key = hex(key);
+        self.pages().take_while(|page| page.last_key < key).count() as u64
+    }
+
+    /// The records of the index pages that end among `keys`.
+    pub(crate) fn estimate_records(&self, keys: &RangeSet) -> u64 {
+        self.pages().filter(|page| keys.contains(&unhex(&page.last_key))).map(|page| page.records).sum()
+    }
+
+    fn pages(&self) -> impl Iterator<Item = &PageRef> {
+        self.manifest.shards.iter().flat_map(|shard| &shard.pages)
+    }
+
+    /// The pages that can have a key in `range`, and the first one of each later shard.
+    fn snapshot_pages(&self, range: &Range<Bytes>) -> Vec<PageRef> {
+        let shards = self.manifest.shards.iter();
+        shards.flat_map(|shard| ranges::covering(&shard.pages, range, |page| unhex(&page.last_key))).cloned().collect()
     }
 
     async fn sample_index(&self, pages: &[PageRef], range: &Range<Bytes>) -> Result<Vec<Sample>> {

@@ -1,7 +1,6 @@
-//! Makes the writes of a running restore, until another command takes over.
+//! Holds the fencing token of a running restore, until another command takes over.
 
-use bytes::Bytes;
-use thermocline_proto::v1::{RestoreState, TieredRecord};
+use thermocline_proto::v1::{RestoreState, RestoredRange};
 use tonic::Code;
 
 use super::takeover::supersedes;
@@ -27,35 +26,25 @@ impl<'a> Fence<'a> {
         Ok(fence)
     }
 
-    pub(super) const fn pages(&self) -> u64 {
-        self.state.pages
-    }
-
     pub(super) const fn is_done(&self) -> bool {
         self.is_done
     }
 
-    /// Takes one call for each shard that the records span.
-    pub(super) async fn load(&mut self, mut records: Vec<TieredRecord>, heat: Bytes, version_floor: u64) -> Result<()> {
-        while !records.is_empty() && !self.is_done {
-            let outcome = self.target.load(records.clone(), heat.clone(), version_floor, self.token).await;
-            match outcome {
-                Ok(loaded) => records = records.split_off(records.len().min(loaded as usize)),
-                Err(error) => self.recover(error).await?,
-            }
-        }
-        Ok(())
+    /// `None` once nothing may be loaded any more.
+    pub(super) fn token(&self) -> Option<u64> {
+        (!self.is_done).then_some(self.token)
     }
 
     /// Stores the progress.
-    pub(super) async fn checkpoint(&mut self, pages: u64, done: bool) -> Result<()> {
-        while !self.is_done {
-            match self.target.advance(RestoreState { pages, done, ..self.state.clone() }, self.token).await {
+    pub(super) async fn checkpoint(&mut self, pages: u64, loaded: Vec<RestoredRange>, done: bool) -> Result<()> {
+        let state = RestoreState { pages: pages.max(self.state.pages), loaded, done, ..self.state.clone() };
+        while let Some(token) = self.token() {
+            match self.target.advance(state.clone(), token).await {
                 Ok(_) => {
-                    self.state.pages = pages;
+                    self.state = state;
                     return if done { Ok(()) } else { self.refresh().await };
                 }
-                Err(error) => self.recover(error).await?,
+                Err(error) => self.recover(error, token).await?,
             }
         }
         Ok(())
@@ -84,10 +73,10 @@ impl<'a> Fence<'a> {
         Ok(())
     }
 
-    /// Returns `error`, unless the call is worth repeating with a newer token.
-    async fn recover(&mut self, error: Error) -> Result<()> {
-        let sent = self.token;
-        if matches!(&error, Error::Cluster { status, .. } if status.code() == Code::FailedPrecondition) {
+    /// Returns `error`, unless the call is worth repeating with a newer token than `sent`.
+    pub(super) async fn recover(&mut self, error: Error, sent: u64) -> Result<()> {
+        if !self.is_done && matches!(&error, Error::Cluster { status, .. } if status.code() == Code::FailedPrecondition)
+        {
             self.refresh().await?;
         }
         if self.token == sent { Err(error) } else { Ok(()) }

@@ -1,13 +1,16 @@
 //! Restores or verifies a backup. Both check each object before they use it.
 //!
 //! [`plan`] makes every check that needs no change to the cluster: [`source`] chooses the state, [`selection`] picks and renames records,
-//! [`loads`] batches them, and [`survey`] sizes them. [`run`] carries the plan out: [`placement`] decides on the splits and moves that make
-//! room, and [`target`] makes the calls. [`fence`] stops a restore after a [`takeover`].
+//! [`loads`] batches them, and [`survey`] sizes them. [`run`] carries the plan out: [`placement`] decides on the splits and moves that share
+//! the work, [`loader`] runs the [`lanes`] over their [`routes`], and [`target`] makes the calls. [`fence`] stops a restore after a [`takeover`].
 
 mod fence;
+mod lanes;
+mod loader;
 mod loads;
 mod placement;
 mod plan;
+mod routes;
 mod run;
 mod selection;
 mod source;

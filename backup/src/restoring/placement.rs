@@ -3,6 +3,7 @@
 //! Each round starts from the cluster's current placement, so failed changes and interrupted restores need no state. Shards that
 //! have data, and the replicas of draining or unreachable nodes, are left to the planner.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -11,18 +12,26 @@ use thermocline_proto::v1::change_shard_request::Change;
 use thermocline_proto::v1::{self, ClusterPlacement, NodeSpace, ShardPlacement};
 use thermocline_structures::split_point;
 
+use crate::ranges::RangeSet;
+
+/// Less data loads faster than its shards split.
+const PARALLEL_BYTES: u64 = 64 << 20;
 const SHARDS_PER_NODE: u64 = 3;
 /// Splits stay on their nodes, which hold at most 1000 replicas. The planner splits further as the data arrives.
 const MAX_SHARDS: u64 = 256;
 const MIN_SHARD_BYTES: u64 = 8 << 20;
-/// The placement is revised this many times while the records load.
+/// The placement is revised at most this many times while the records load.
 const REVISIONS: u64 = 16;
 const CHANGES_PER_ROUND: usize = 8;
 /// With a log index, it forms a job id that the shard has not used.
 const JOB_TAG: u64 = 0x5253 << 48;
 
-/// Whether `bytes` would take over a third of some node's free space, and other nodes could share them.
 pub(super) fn needs_spreading(placement: &ClusterPlacement, bytes: u64) -> bool {
+    bytes >= PARALLEL_BYTES || is_tight(placement, bytes)
+}
+
+/// Whether `bytes` would take over a third of some node's free space, and other nodes could share them.
+pub(super) fn is_tight(placement: &ClusterPlacement, bytes: u64) -> bool {
     let copies = placement.shards.iter().map(|shard| data_nodes(shard).len()).min().unwrap_or(1);
     bytes > MIN_SHARD_BYTES
         && placement.nodes.iter().filter(|node| !node.leaving).count() > copies
@@ -35,8 +44,7 @@ pub(super) struct Incoming {
     sizes: Vec<(Bytes, u64)>,
     /// The ranges that hold only restored keys. Shards are split at their bounds, and move only inside them.
     ranges: Vec<Range<Bytes>>,
-    /// The keys before this one are loaded.
-    pub start: Bytes,
+    loaded: RangeSet,
     /// Includes what is loaded already, so that a resumed restore aims at the same shard size.
     pub total_bytes: u64,
 }
@@ -51,12 +59,20 @@ impl Incoming {
             *key = Bytes::copy_from_slice(split_point(key));
         }
         sizes.sort();
-        Self { sizes, ranges, start: Bytes::new(), total_bytes }
+        Self { sizes, ranges, loaded: RangeSet::default(), total_bytes }
     }
 
-    /// The bytes to load between two revisions of the placement, which follow the planner's moves and the real compression.
-    pub(super) fn revision_bytes(&self) -> u64 {
-        (self.total_bytes / REVISIONS).max(4 * MIN_SHARD_BYTES)
+    pub(super) fn set_loaded(&mut self, loaded: RangeSet) {
+        self.sizes.retain(|(key, _)| !loaded.contains(key));
+        self.loaded = loaded;
+    }
+
+    /// The bytes to load before the next revision of the placement, which follows the planner's moves and the real compression.
+    /// `None` if space is ample.
+    pub(super) fn revision_bytes(&self, placement: &ClusterPlacement) -> Option<u64> {
+        let least_free = placement.nodes.iter().map(|node| node.free_bytes).min()?;
+        let bytes = (self.total_bytes / REVISIONS).max(least_free / 8).max(4 * MIN_SHARD_BYTES);
+        is_tight(placement, self.total_bytes).then_some(bytes)
     }
 
     /// The next changes, each with its shard's leader. Empty while others are in progress, and `None` once nothing is left to do.
@@ -73,19 +89,40 @@ impl Incoming {
             changes.extend(self.split_key(shard, limit).map(|at| request(shard, Change::Split(v1::SplitShard { at }))));
         }
         if changes.is_empty() {
-            changes = self.moves(&placement.nodes, &shards);
+            changes = self.moves(placement, &shards);
         }
         changes.truncate(CHANGES_PER_ROUND);
         (!changes.is_empty()).then_some(changes)
     }
 
+    /// The transfers that level the bytes that each node will lead. Only empty shards change their leader.
+    pub(super) fn leader_changes(&self, placement: &ClusterPlacement) -> Vec<(u64, v1::ChangeShardRequest)> {
+        let mut led: BTreeMap<u64, u64> =
+            placement.nodes.iter().filter(|node| !node.leaving).map(|node| (node.node, 0)).collect();
+        for shard in &placement.shards {
+            led.entry(shard.leader).and_modify(|bytes| *bytes += self.bytes_in(shard));
+        }
+        let mut changes = Vec::new();
+        for shard in placement.shards.iter().filter(|shard| self.is_empty(shard) && self.bytes_in(shard) > 0) {
+            let bytes = self.bytes_in(shard);
+            let idlest = data_nodes(shard).into_iter().filter_map(|node| Some((*led.get(&node)?, node))).min();
+            if let Some(((least, node), current)) = idlest.zip(led.get(&shard.leader).copied())
+                && current > least + bytes * 3 / 2
+            {
+                led.extend([(shard.leader, current - bytes), (node, least + bytes)]);
+                changes.push(request(shard, Change::TransferLeader(v1::TransferLeader { node })));
+            }
+        }
+        changes
+    }
+
     fn is_empty(&self, shard: &ShardPlacement) -> bool {
-        self.start <= shard.start
+        !self.loaded.overlaps(&(shard.start.clone()..shard.end.clone()))
             && self.ranges.iter().any(|range| range.start <= shard.start && shard.end <= range.end)
     }
 
     fn within(&self, shard: &ShardPlacement) -> &[(Bytes, u64)] {
-        let rest = &self.sizes[self.sizes.partition_point(|(key, _)| *key < shard.start || *key < self.start)..];
+        let rest = &self.sizes[self.sizes.partition_point(|(key, _)| *key < shard.start)..];
         &rest[..rest.partition_point(|(key, _)| *key < shard.end)]
     }
 
@@ -109,10 +146,12 @@ impl Incoming {
         candidates.into_iter().min().map(|(_, key)| key.clone())
     }
 
-    /// Levels the space that the nodes will have left. Every move narrows a gap, so the rounds end.
-    fn moves(&self, nodes: &[NodeSpace], shards: &[&ShardPlacement]) -> Vec<(u64, v1::ChangeShardRequest)> {
+    /// Levels the space that the nodes will have left, or their work if space is ample. Every move narrows a gap, so the rounds end.
+    fn moves(&self, placement: &ClusterPlacement, shards: &[&ShardPlacement]) -> Vec<(u64, v1::ChangeShardRequest)> {
+        let (nodes, by_space) = (&placement.nodes[..], is_tight(placement, self.total_bytes));
         let stores = |shard: &ShardPlacement, index: usize| data_nodes(shard).contains(&nodes[index].node);
-        let mut free: Vec<i128> = nodes.iter().map(|node| i128::from(node.free_bytes)).collect();
+        let mut free: Vec<i128> =
+            nodes.iter().map(|node| if by_space { i128::from(node.free_bytes) } else { 0 }).collect();
         for shard in shards.iter().copied() {
             for index in (0..nodes.len()).filter(|index| stores(shard, *index)) {
                 free[index] -= i128::from(self.bytes_in(shard));
@@ -208,10 +247,17 @@ mod tests {
             }
             Change::MoveReplica(order) => (order.from, order.to),
             Change::ExchangeReplica(order) => (order.data, order.witness),
+            Change::TransferLeader(order) => {
+                shards[index].leader = order.node;
+                return;
+            }
             other => panic!("{other:?}"),
         };
         for member in shards[index].members.iter_mut().filter(|member| [from, to].contains(&member.node)) {
             member.node = from + to - member.node;
+        }
+        if shards[index].leader == from {
+            shards[index].leader = to;
         }
     }
 
@@ -253,7 +299,7 @@ mod tests {
     #[test]
     fn only_the_unloaded_shards_of_a_prefix_move() {
         let mut incoming = incoming(1000..2010, key(1000)..key(2000));
-        incoming.start = key(1200);
+        incoming.set_loaded(std::iter::once(Bytes::new()..key(1200)).collect());
         let mut moved = spread(&incoming, cluster(6, 1)).shards;
         moved.retain(|shard| data_nodes(shard) != [0, 1]);
         assert!(!moved.is_empty() && moved.iter().all(|shard| key(1200) <= shard.start && shard.end <= key(2000)));
@@ -263,7 +309,7 @@ mod tests {
     fn data_larger_than_a_node_fits_on_every_node_and_keeps_its_zones() {
         for (nodes, zones, mebibytes) in [(3, 1, 600), (6, 1, 1000), (6, 3, 1000)] {
             let (incoming, placement) = (incoming(0..mebibytes, ranges::all()), cluster(nodes, zones));
-            assert!(needs_spreading(&placement, incoming.total_bytes) && !needs_spreading(&placement, 100 * MIB));
+            assert!(is_tight(&placement, incoming.total_bytes) && !is_tight(&placement, 100 * MIB));
             let placement = spread(&incoming, placement);
             for node in 0..nodes {
                 let held = placement.shards.iter().filter(|shard| data_nodes(shard).contains(&node));
@@ -275,6 +321,23 @@ mod tests {
                 assert_eq!(used.len() as u64, zones);
             }
         }
+    }
+
+    #[test]
+    fn with_ample_space_every_node_stores_and_leads_its_share() {
+        let (incoming, mut placement) = (incoming(0..160, ranges::all()), cluster(3, 1));
+        placement.nodes[0].free_bytes *= 10;
+        assert!(needs_spreading(&placement, 160 * MIB) && !needs_spreading(&placement, 60 * MIB));
+        let mut placement = spread(&incoming, placement);
+        for (_, change) in incoming.leader_changes(&placement) {
+            apply(&mut placement.shards, change);
+        }
+        for node in 0..3 {
+            let stored = placement.shards.iter().filter(|shard| data_nodes(shard).contains(&node)).count();
+            let led = placement.shards.iter().filter(|shard| shard.leader == node).count();
+            assert!((10..=11).contains(&stored) && (4..=7).contains(&led), "node {node}: {stored}, {led}");
+        }
+        assert_eq!(incoming.revision_bytes(&placement), None);
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Checks a restore and pins its source, before the cluster changes.
 
-use bytes::Bytes;
 use futures::TryStreamExt;
 use jiff::Timestamp;
 use thermocline_proto::v1::{ClusterDescription, RestoreState};
@@ -31,6 +30,8 @@ pub struct RestoreOptions {
     pub skip_space_check: bool,
     /// The restore is that of `spec.restoreFrom`, whose fields the warnings name in place of flags.
     pub is_declared: bool,
+    /// The process runs within a node's memory limit, so it loads few shards at once. So does a declared restore.
+    pub shares_memory: bool,
 }
 
 /// A restore that has passed its checks, and has not changed the cluster yet.
@@ -191,17 +192,19 @@ impl<'a> RestorePlan<'a> {
             }
         }
         let (monitor, now_ms) = (&self.repository.store.monitor, self.now_ms());
-        let mut loads = Loads::new(&self.image, &self.selection, &Bytes::new()).await?;
-        while let Some(load) = loads.next().await? {
-            self.survey.add(load.records, now_ms);
-            report(monitor, self.survey.records, self.summary.records);
+        for range in self.selection.ranges() {
+            let mut loads = Loads::new(&self.image, &self.selection, range, 1);
+            while let Some(load) = loads.next().await? {
+                self.survey.add(load.records, now_ms);
+                report(monitor, self.survey.records, self.summary.records);
+            }
         }
         if self.survey.records == 0 && !self.selection.is_all() {
             let (name, keys) = (&self.state.backup_name, &self.selection.source);
             return Err(Error::NoBackup(format!("the backup {name} has no {keys}")));
         }
         self.summary.records = self.survey.records;
-        self.summary.bytes = self.survey.sizes.iter().map(|(_, bytes)| bytes).sum();
+        self.summary.bytes = self.survey.bytes;
         report(monitor, 0, self.summary.records);
         Ok(())
     }

@@ -96,6 +96,23 @@ impl Selection {
         exclusive.map(|range| bound(&range.start)..bound(&range.end)).collect()
     }
 
+    /// The source key that is restored at a shard's bound. `None` outside a renamed prefix.
+    pub(super) fn source_bound(&self, bound: &Bytes) -> Option<Bytes> {
+        let (source, destination) = (self.destination.clone(), self.source.clone());
+        Self { source, destination, hashed: BTreeMap::new() }.destination_bound(bound)
+    }
+
+    /// Roughly where the keys of a source range are restored.
+    pub(super) fn destination_range(&self, range: &Range<Bytes>) -> Option<Range<Bytes>> {
+        let start = self.destination_bound(&range.start)?;
+        let whole = ranges_of(&self.destination).into_iter().find(|whole| whole.contains(&start))?;
+        Some(start..self.destination_bound(&range.end).unwrap_or(whole.end))
+    }
+
+    fn destination_bound(&self, bound: &Bytes) -> Option<Bytes> {
+        if self.source == self.destination { Some(bound.clone()) } else { self.new_key(bound).map(|(key, _)| key) }
+    }
+
     pub(super) fn learn_names(&mut self, records: &[TieredRecord]) -> Result<()> {
         for record in records {
             if let Some((_, key)) = record.key.split_last()
@@ -267,6 +284,17 @@ mod tests {
                 let source = [named(from), named("other/")].concat();
                 assert!(moved(from, to, source).unwrap() == named(to), "{database}, {length}, {from}, {to}");
             }
+        }
+    }
+
+    #[test]
+    fn bounds_follow_a_renamed_prefix_in_every_database() {
+        let selection = Selection::new(&KeyChoice::Prefix { from: "a/".into(), to: Some("new/".into()) }).unwrap();
+        for database in [0, 3] {
+            let key = |name: &'static str| keys::stored(database, &Bytes::from(name));
+            assert_eq!(selection.source_bound(&key("new/m")), Some(key("a/m")));
+            assert_eq!(selection.source_bound(&key("a/m")), None);
+            assert_eq!(selection.destination_range(&(key("a/m")..key("a0"))), Some(key("new/m")..key("new0")));
         }
     }
 

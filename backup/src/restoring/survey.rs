@@ -14,11 +14,14 @@ const SAMPLE_EVERY: usize = 8;
 const RECORD_OVERHEAD_BYTES: u64 = 4;
 /// Shards do not fill the nodes evenly, and compactions need room.
 const MARGIN_PERCENT: u64 = 10;
+/// A group grows to this part of the bytes so far, so the number of groups grows logarithmically.
+const GROUP_DIVISOR: u64 = 2048;
 
 #[derive(Default)]
 pub(super) struct Survey {
     pub records: u64,
-    /// The first key and the size of each load.
+    pub bytes: u64,
+    /// The first key and the size of each group of loads.
     pub sizes: Vec<(Bytes, u64)>,
     /// The estimated size of one copy on disk.
     stored_bytes: u64,
@@ -32,7 +35,12 @@ pub(super) fn is_expired(record: &TieredRecord, now_ms: u64) -> bool {
 
 impl Survey {
     pub(super) fn add(&mut self, mut load: Vec<TieredRecord>, now_ms: u64) {
-        self.sizes.extend(load.first().map(|first| (Bytes::copy_from_slice(&first.key), size(&load))));
+        let bytes = size(&load);
+        self.bytes += bytes;
+        match self.sizes.last_mut() {
+            Some((_, group)) if *group + bytes < self.bytes / GROUP_DIVISOR => *group += bytes,
+            _ => self.sizes.extend(load.first().map(|first| (Bytes::copy_from_slice(&first.key), bytes))),
+        }
         self.records += load.len() as u64;
         load.retain(|record| !is_expired(record, now_ms));
         let expiries = load.iter().map(|record| record.expires_at_ms).filter(|expiry| *expiry != 0);
@@ -111,6 +119,16 @@ mod tests {
                 assert_eq!(survey(value.clone(), 0).check_space(&cleared).is_ok(), fits, "{free:?}");
             }
         }
+    }
+
+    #[test]
+    fn the_sizes_of_many_loads_are_grouped() {
+        let mut survey = Survey::default();
+        for _ in 0..50_000 {
+            survey.add(vec![TieredRecord { key: "k".into(), expires_at_ms: 1, ..TieredRecord::default() }], 100);
+        }
+        assert!(survey.sizes.len() < 15_000);
+        assert_eq!(survey.sizes.iter().map(|(_, bytes)| bytes).sum::<u64>(), 50_000);
     }
 
     #[test]

@@ -1,26 +1,30 @@
 //! The calls of a restore to its cluster.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
 use thermocline_proto::v1::restores_client::RestoresClient;
-use thermocline_proto::v1::{self, RestoreState, TieredRecord};
+use thermocline_proto::v1::{self, RestoreState};
 use thermocline_proto::{MAX_BACKUP_MESSAGE_BYTES, VERSION_FLOOR_METADATA};
 use thermocline_security::Authenticated;
+use thermocline_structures::split_point;
 use tokio::time::{Instant, sleep};
 
-use super::placement::Incoming;
-use crate::cluster::{Client, Cluster, header};
+use super::placement::{Incoming, is_tight, needs_spreading};
+use crate::cluster::{Client, Cluster, header, in_time};
 use crate::error::{Error, Result};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Spreading stops after this long without a completed split or move.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// The same where space is ample, so that spreading only saves time.
+const AMPLE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Target<'a> {
-    cluster: &'a Cluster,
-    header: Option<v1::BackupHeader>,
+    pub cluster: &'a Cluster,
+    pub header: Option<v1::BackupHeader>,
     /// The destination.
     keys: v1::RestoredKeys,
 }
@@ -36,6 +40,25 @@ fn explain_unimplemented(error: Error) -> Error {
         );
     }
     error
+}
+
+impl Cluster {
+    /// Splits an empty range and spreads it over the nodes, if it is to get enough data. `sizes` are sample keys with the bytes near
+    /// each. Returns the range and the leader's id of each shard that has a leader, or none from an earlier release.
+    ///
+    /// # Errors
+    /// If the caller is no administrator, or the cluster fails for too long.
+    #[doc(hidden)]
+    pub async fn spread(&self, sizes: Vec<(Bytes, u64)>, range: Range<Bytes>) -> Result<Vec<(Range<Bytes>, u64)>> {
+        let target = Target::new(self, &self.describe().await?, v1::RestoredKeys::default());
+        let bounds = Bytes::copy_from_slice(split_point(&range.start))..Bytes::copy_from_slice(split_point(&range.end));
+        let incoming = Incoming::new(sizes, vec![bounds]);
+        if target.placement().await?.is_some_and(|placement| needs_spreading(&placement, incoming.total_bytes)) {
+            Box::pin(target.spread(&incoming)).await?;
+        }
+        let shards = target.placement().await?.unwrap_or_default().shards;
+        Ok(shards.into_iter().map(|shard| (shard.start..shard.end, shard.leader)).collect())
+    }
 }
 
 impl<'a> Target<'a> {
@@ -129,17 +152,20 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the number of leading records that were loaded. The others belong to later shards.
-    pub(super) async fn load(
-        &self,
-        records: Vec<TieredRecord>,
-        heat: Bytes,
-        version_floor: u64,
-        fencing_token: u64,
-    ) -> Result<u64> {
-        let request =
-            v1::LoadRecordsRequest { header: self.header.clone(), records, version_floor, heat, fencing_token };
-        let send = |mut client: Client, request| async move { client.load_records(request).await };
-        Ok(self.cluster.call("load records", request, send).await?.records)
+    pub(super) async fn load(&self, request: &v1::LoadRecordsRequest, leader: Option<Authenticated>) -> Result<u64> {
+        if let Some(channel) = leader {
+            let mut client = Client::new(channel);
+            let outcome = in_time(client.load_records(request.clone())).await;
+            match outcome {
+                Ok(response) => return Ok(response.into_inner().records),
+                Err(status) => tracing::debug!(%status, "a load failed at its leader; repeating it through any node"),
+            }
+        }
+        let send = |mut client: Client, ()| {
+            let request = request.clone();
+            async move { client.load_records(request).await }
+        };
+        Ok(self.cluster.call("load records", (), send).await?.records)
     }
 
     /// `None` from a node of an earlier release.
@@ -161,24 +187,35 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Returns `false` if it has stalled. The data may fit nevertheless, and the planner relieves full nodes.
-    pub(super) async fn spread(&self, incoming: &Incoming) -> Result<bool> {
+    /// Returns the placement from before the leaders moved, or `None` if it has stalled. The data may fit nevertheless, and the
+    /// planner relieves full nodes.
+    pub(super) async fn spread(&self, incoming: &Incoming) -> Result<Option<v1::ClusterPlacement>> {
         let (mut previous, mut progressed_at, mut failure) = (Vec::new(), Instant::now(), None);
         while let Some(placement) = self.placement().await? {
-            let Some(changes) = incoming.next_round(&placement) else { break };
+            let Some(changes) = incoming.next_round(&placement) else {
+                // One attempt, because a node may be unfit to lead, and the planner may prefer another.
+                self.change_shards(incoming.leader_changes(&placement)).await?;
+                return Ok(Some(placement));
+            };
             if !changes.is_empty() && layout(&placement) != previous {
                 (previous, progressed_at, failure) = (layout(&placement), Instant::now(), None);
             }
-            if progressed_at.elapsed() > STALL_TIMEOUT {
+            let patience = if is_tight(&placement, incoming.total_bytes) { STALL_TIMEOUT } else { AMPLE_STALL_TIMEOUT };
+            if progressed_at.elapsed() > patience {
                 let cause = failure.unwrap_or_else(|| "a shard has no leader, or its move does not finish".to_owned());
-                tracing::error!(cause, "cannot spread the shards; the restore continues with their current placement");
-                return Ok(false);
+                tracing::error!(cause, "cannot spread the shards; the load continues with their current placement");
+                break;
             }
-            let calls: Vec<_> = changes.into_iter().map(|(node, change)| self.change_shard(node, change)).collect();
-            failure = try_join_all(calls).await?.into_iter().find(|error| !error.is_empty()).or(failure);
+            failure = self.change_shards(changes).await?.or(failure);
             sleep(POLL_INTERVAL).await;
         }
-        Ok(true)
+        Ok(None)
+    }
+
+    /// Returns the first error of a leader.
+    async fn change_shards(&self, changes: Vec<(u64, v1::ChangeShardRequest)>) -> Result<Option<String>> {
+        let calls: Vec<_> = changes.into_iter().map(|(node, change)| self.change_shard(node, change)).collect();
+        Ok(try_join_all(calls).await?.into_iter().find(|error| !error.is_empty()))
     }
 
     /// Returns the leader's error, or an empty string.

@@ -70,6 +70,7 @@ fn options(arguments: &RestoreArguments) -> Result<RestoreOptions, CommandError>
     ];
     options.source = sources.into_iter().flatten().next().unwrap_or_default();
     (options.replace, options.skip_space_check) = (arguments.replace, arguments.skip_space_check);
+    options.shares_memory = arguments.repository.relayed;
     Ok(options)
 }
 

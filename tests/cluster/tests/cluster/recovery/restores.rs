@@ -271,6 +271,36 @@ async fn a_confirmed_prefix_restore_resumes_its_own_backup_at_the_checkpoint() -
     cluster.finish()
 }
 
+#[suite::slow]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resumed_restore_skips_a_shard_that_was_loaded_beside_the_failed_one() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().single_node())?;
+    let (url, client) = (cluster.repository(), cluster.client().await?);
+    cluster.split("m")?;
+    cluster.split("z")?;
+    let records: [(&str, Vec<u8>); 3] =
+        [("a", 0..8), ("m", 8..9), ("z", 9..13)].map(|(key, seeds)| (key, seeds.flat_map(noise).collect()));
+    for (key, value) in &records {
+        client.put(*key, value.clone()).await?;
+    }
+    cluster.run(&["backup", &url])?;
+    for (key, _) in &records {
+        client.delete(*key).await?;
+    }
+
+    let (first_chunk, aside) = (largest_object(&cluster)?, cluster.directory().join("aside"));
+    fs::rename(&first_chunk, &aside)?;
+    refused(&cluster, &["restore", &url], 1, "is missing")?;
+    let last_chunk = largest_object(&cluster)?;
+    fs::remove_file(last_chunk)?;
+    fs::rename(aside, first_chunk)?;
+    cluster.run(&["restore", &url])?;
+    for (key, value) in records {
+        ensure!(client.get(key).await?.is_some_and(|record| record.value == value), "{key} differs");
+    }
+    cluster.finish()
+}
+
 /// 250 MiB go to six nodes of 192 MiB.
 #[suite::long]
 #[tokio::test(flavor = "multi_thread")]
