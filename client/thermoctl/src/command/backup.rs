@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use indicatif::ProgressStyle;
+use indicatif::{HumanDuration, ProgressStyle};
 use jiff::Timestamp;
 use serde_json::json;
 use thermocline_backup::{
@@ -15,7 +15,7 @@ use thermocline_backup::{
 };
 use tokio::time::Instant;
 
-use super::{Ended, delete::is_yes, progress};
+use super::{Ended, delete::is_yes, progress, time_left::TimeLeft};
 use crate::{
     CommandError, ExitCode,
     cli::{BackupArguments, RepositoryArguments, VerifyArguments},
@@ -187,13 +187,17 @@ pub(super) async fn follow<T>(
     let (printer, mut work, mut logged) = (context.printer, Box::pin(work), Instant::now());
     let style = ProgressStyle::with_template("{bar:30} {wide_msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
     let bar = progress::bar(&printer, Some(100), false).with_style(style);
+    let (began, mut time_left) = (Instant::now(), TimeLeft::default());
     loop {
         if let Ok(outcome) = tokio::time::timeout(REDRAW, &mut work).await {
             bar.finish_and_clear();
             return outcome.map_err(|error| failure(attempted, &error));
         }
         let Progress { percent, records, obstacle, .. } = monitor.progress();
-        let line = printable_lines(&format!("{percent} %  {}", obstacle.unwrap_or_else(|| record_count(records))));
+        let left = if records > 0 { time_left.observe(began.elapsed(), percent) } else { None };
+        let left = left.map(|left| format!("  {} left", HumanDuration(left))).unwrap_or_default();
+        let state = obstacle.unwrap_or_else(|| format!("{}{left}", record_count(records)));
+        let line = printable_lines(&format!("{percent} %  {state}"));
         if !printer.draws_progress() && logged.elapsed() >= LOG_INTERVAL {
             printer.remark(&line);
             logged = Instant::now();

@@ -37,6 +37,7 @@ mod shards;
 mod simulate;
 mod stats;
 mod tiers;
+mod time_left;
 mod top;
 mod watch;
 
