@@ -141,6 +141,10 @@ impl JsonRecords {
 fn decode(object: &Object<'_>, column: Column, line: u64) -> Result<Vec<u8>, LineError> {
     let (text, role) = (object.values[column.index].get(), column.role.name);
     if text.starts_with('"') {
+        // The object's parser has validated the string.
+        if !text.contains('\\') {
+            return column.decode(&text[1..text.len() - 1], line);
+        }
         let content: String = serde_json::from_str(text).map_err(|_| {
             LineError::bad(
                 line,

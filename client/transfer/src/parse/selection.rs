@@ -72,6 +72,11 @@ pub(super) enum Unresolved {
 impl Selection {
     /// `is_null` tells which fields hold a JSON null. Such a field yields to its counterpart, text or base64.
     pub(super) fn resolve(&self, names: &[String], is_null: impl Fn(usize) -> bool) -> Result<Columns, Unresolved> {
+        // JSON resolves the names of every record, and searching for similar ones is slow.
+        if self.key.is_none() && self.value.is_none() && names == [KEY.name, VALUE.name] {
+            let column = |index, role| Column { index, role, base64: false };
+            return Ok(Columns { key: column(0, KEY), value: Some(column(1, VALUE)) });
+        }
         let key = locate(names, self.key.as_deref(), KEY, &is_null)?;
         let stores_row = self.key.is_some() && self.value.is_none();
         let value = if stores_row { None } else { Some(locate(names, self.value.as_deref(), VALUE, &is_null)?) };
@@ -120,6 +125,14 @@ fn find(names: &[String], wanted: &str) -> Result<Option<usize>, Unresolved> {
 fn similar(left: &str, right: &str) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = char> {
         name.chars().filter(|c| !c.is_whitespace() && !matches!(c, '-' | '_')).flat_map(char::to_lowercase)
+    }
+    fn ascii_letters(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes()
+            .filter(|byte| !matches!(byte, b'\t'..=b'\r' | b' ' | b'-' | b'_'))
+            .map(|byte| byte.to_ascii_lowercase())
+    }
+    if left.is_ascii() && right.is_ascii() {
+        return ascii_letters(left).eq(ascii_letters(right));
     }
     letters(left).eq(letters(right))
 }
