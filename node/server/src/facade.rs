@@ -176,6 +176,8 @@ impl Facade {
             restores: cluster.and_then(|cluster| cluster.book.restores()).map(Into::into),
             fenced_nodes: cluster.map(|cluster| cluster.book.fenced_nodes()).unwrap_or_default(),
             converts_replicas: cluster.is_some(),
+            accepts_sorted_imports: cluster.is_some_and(|cluster| !cluster.journal.is_spooling())
+                && self.metrics.resources.watch.streams.get() == 0,
             zone: cluster.map(|cluster| cluster.zone.clone()).unwrap_or_default(),
             shards: cluster.map(|cluster| shard_status::statuses(cluster, &tiers)).unwrap_or_default(),
             round_trips: cluster.map(|cluster| cluster.trips.all()).into_iter().flatten().map(round_trip).collect(),

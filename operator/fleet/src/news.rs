@@ -26,6 +26,7 @@ fn without_figures(status: &v1::NodeStatus) -> v1::NodeStatus {
         prefetch,
         round_trips,
         disk_latency_micros: 0,
+        accepts_sorted_imports: false,
         tiers: status.tiers.into_iter().map(tier).collect(),
         shards: status.shards.into_iter().map(shard).collect(),
         ..status

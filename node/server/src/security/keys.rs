@@ -179,6 +179,8 @@ impl Caller {
 
     /// Split keys are sampled from requests.
     pub(crate) fn redact_status(&self, status: &mut v1::NodeStatus) {
+        // An import must be able to name the line of a key that is denied.
+        status.accepts_sorted_imports &= self.rights.allows_range(ReadWrite, &[], &[]);
         for shard in &mut status.shards {
             shard.split_keys.retain(|split| self.may_read(&split.key));
         }

@@ -91,6 +91,12 @@ impl Journal {
         self.spool.as_ref()
     }
 
+    /// Whether changes are kept for the archive or a backup.
+    #[doc(hidden)]
+    pub fn is_spooling(&self) -> bool {
+        self.spools().next().is_some()
+    }
+
     /// The memory in use.
     pub fn buffer_bytes(&self) -> usize {
         self.buffer.lock().bytes()
