@@ -244,10 +244,10 @@ pub struct ImportArguments {
     #[arg(long, default_value = "")]
     pub prefix: String,
     /// Records per batch
-    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    #[arg(long, default_value_t = IMPORT_BATCH, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub batch: u32,
     /// Maximum number of batches in flight
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(long, default_value_t = IMPORT_CONCURRENCY, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub concurrency: u32,
     /// Resume an interrupted import of this file. The batches that were in flight are written again, which overwrites
     /// any newer values of their keys
@@ -268,6 +268,9 @@ pub struct ImportArguments {
     #[arg(long, value_enum)]
     pub durability: Option<DurabilityChoice>,
 }
+
+pub(crate) const IMPORT_BATCH: u32 = 500;
+pub(crate) const IMPORT_CONCURRENCY: u32 = 8;
 
 /// `export`
 #[derive(Debug, Args)]

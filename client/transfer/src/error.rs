@@ -28,6 +28,8 @@ pub enum TransferError {
         "the import stopped in the collection {key} of line {line}, which may be incomplete and then expires in 10 minutes; it wrote {} before that line; {resume}", record_count(*records)
     )]
     Collection { key: String, line: u64, records: u64, resume: &'static str, source: BoxError },
+    #[error("the import stopped after writing {}, in the order of their keys; {resume}", record_count(*records))]
+    Sorted { records: u64, resume: &'static str, source: BoxError },
     #[error("interrupted after writing {}; {resume}", record_count(*records))]
     Interrupted { records: u64, resume: &'static str },
     #[error("the import stopped: a writer task exited without a result; {resume}")]
@@ -105,6 +107,7 @@ impl TransferError {
             | Self::Line { .. }
             | Self::Store { .. }
             | Self::Collection { .. }
+            | Self::Sorted { .. }
             | Self::Lost { .. }
             | Self::Corrupt { .. }
             | Self::Incomplete { .. }
@@ -142,6 +145,10 @@ pub enum Stop {
     Store { line: u64, source: Box<ClientError> },
     #[error("{}", chain(&**source))]
     Collection { key: String, line: u64, source: BoxError },
+    #[error(transparent)]
+    Sorted(Box<ClientError>),
+    #[error("reading the sorted records from $TMPDIR failed")]
+    Scratch(#[source] io::Error),
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
     #[error(transparent)]

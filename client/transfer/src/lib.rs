@@ -10,6 +10,7 @@ pub mod import;
 mod input;
 mod interrupt;
 mod parse;
+mod sort;
 mod spool;
 mod tally;
 pub mod text;

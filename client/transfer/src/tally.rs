@@ -14,6 +14,8 @@ pub trait Observer: Send + Sync {
     fn written(&self, records: u64);
     /// The number of input bytes read so far, before decompression.
     fn read(&self, _bytes: u64) {}
+    /// How many of the records that were sorted are written.
+    fn merged(&self, _done: u64, _total: u64) {}
 }
 
 /// The results of a transfer.

@@ -1,6 +1,6 @@
 //! `import`: the arguments and the report for text files, RDB files and live Redis servers.
 
-use std::{fs, sync::Arc};
+use std::{fs, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::Serialize;
@@ -14,7 +14,7 @@ use super::{Ended, progress::TransferBar};
 use crate::{
     CommandError, ExitCode,
     args::{
-        ImportArguments,
+        IMPORT_BATCH, IMPORT_CONCURRENCY, ImportArguments,
         added::{AddedOptions, ImportOptions},
     },
     context::{Context, typed_durability},
@@ -25,6 +25,8 @@ use crate::{
 
 /// The variable that redis-cli reads. Other users of the host can see a password in a URL.
 const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
+/// An import also works where the admin port is blocked.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Serialize)]
 struct FileReport {
@@ -80,11 +82,31 @@ async fn from_file(context: &Context, arguments: &ImportArguments, added: &Impor
     let file = FileImport::open(import.clone(), input, format, added.encoding, &options, resumption)?;
     let client = context.connect_to_import().await?.with_durability(durability);
     let sink = Arc::new(StoreSink::new(client, arguments.patience, interrupt.clone()).bulk());
-    let (lines, seconds) = progress.time(Box::pin(file.run(sink))).await?;
+    // Whoever sets these limits the load on the cluster.
+    let has_default_pace = (arguments.batch, arguments.concurrency) == (IMPORT_BATCH, IMPORT_CONCURRENCY);
+    let work = async {
+        if has_default_pace && file.is_large() && Box::pin(accepts_sorted(context)).await {
+            progress.bar.set_message("sorting");
+            Box::pin(file.run_sorted(sink)).await
+        } else {
+            Box::pin(file.run(sink)).await
+        }
+    };
+    let (lines, seconds) = progress.time(Box::pin(work)).await?;
     let report = FileReport { records: import.tally.counts().records, lines, seconds };
     context.printer.print(&report, |report| format!("{} imported in {seconds:.1} s", record_count(report.records)))?;
     // It came too late to end anything, and whoever asked is answered so.
     Ok(if interrupt.asked() { ExitCode::Interrupted } else { ExitCode::Success })
+}
+
+/// Whether every node that responds accepts a sorted import.
+async fn accepts_sorted(context: &Context) -> bool {
+    let ask = async {
+        let nodes = context.nodes().await.ok()?;
+        nodes.statuses().await.ok()
+    };
+    let Ok(Some(answers)) = tokio::time::timeout(STATUS_TIMEOUT, Box::pin(ask)).await else { return false };
+    !answers.told.is_empty() && answers.told.iter().all(|(_, status)| status.accepts_sorted_imports)
 }
 
 async fn from_server(context: &Context, arguments: &ImportArguments, added: &AddedOptions, url: &str) -> Ended {

@@ -10,8 +10,11 @@ use crate::output::{Printer, count, printable, record_count};
 /// A bar over a known total, or a counter where the total is not known. Drawn on standard error.
 pub(super) fn bar(printer: &Printer, total: Option<u64>, bytes: bool) -> ProgressBar {
     let target = if printer.draws_progress() { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-    let bar = ProgressBar::with_draw_target(total, target);
-    let template = match (total.is_some(), bytes) {
+    ProgressBar::with_draw_target(total, target).with_style(style(total.is_some(), bytes))
+}
+
+fn style(has_total: bool, bytes: bool) -> ProgressStyle {
+    let template = match (has_total, bytes) {
         (true, true) => "{bar:30} {percent:>3} %  {bytes}/{total_bytes}  {bytes_per_sec}  {eta} left  {msg}",
         (true, false) => "{bar:30} {percent:>3} %  {human_pos}/{human_len}  {rate}/s  {eta} left  {msg}",
         (false, true) => "{spinner} {bytes}  {bytes_per_sec}  {elapsed}  {msg}",
@@ -22,7 +25,7 @@ pub(super) fn bar(printer: &Printer, total: Option<u64>, bytes: bool) -> Progres
     // Its own key for it has four decimals.
     let rate =
         |state: &ProgressState, to: &mut dyn Write| write!(to, "{}", count(state.per_sec() as u64)).unwrap_or_default();
-    bar.with_style(style.with_key("rate", rate))
+    style.with_key("rate", rate)
 }
 
 /// Shows the warnings and the progress of an import or export.
@@ -30,12 +33,22 @@ pub(super) fn bar(printer: &Printer, total: Option<u64>, bytes: bool) -> Progres
 pub(super) struct TransferBar {
     printer: Printer,
     pub bar: ProgressBar,
+    total: Option<u64>,
     counts_bytes: bool,
 }
 
 impl TransferBar {
     pub(super) fn new(printer: Printer, total: Option<u64>, counts_bytes: bool) -> Self {
-        Self { printer, bar: bar(&printer, total, counts_bytes), counts_bytes }
+        Self { printer, bar: bar(&printer, total, counts_bytes), total, counts_bytes }
+    }
+
+    fn restart(&self, total: Option<u64>, bytes: bool) {
+        match total {
+            Some(total) => self.bar.set_length(total),
+            None => self.bar.unset_length(),
+        }
+        self.bar.set_style(style(total.is_some(), bytes));
+        self.bar.reset();
     }
 
     /// Runs `work` and clears the bar. Also returns the seconds that it took.
@@ -57,6 +70,14 @@ impl Observer for TransferBar {
 
     fn read(&self, bytes: u64) {
         self.bar.set_position(bytes);
+    }
+
+    fn merged(&self, done: u64, total: u64) {
+        match done {
+            _ if done == total => self.restart(self.total, self.counts_bytes),
+            0 => self.restart(Some(total), false),
+            _ => self.bar.set_position(done),
+        }
     }
 }
 

@@ -13,5 +13,5 @@ pub use file::{FileImport, Resumption};
 pub use live::{LiveImport, Server};
 pub use pipeline::{Import, RERUN};
 pub use rdb::{import_rdb, verify_rdb};
-pub use records::BatchSink;
+pub use records::{BatchSink, SortedSink};
 pub use store_sink::StoreSink;

@@ -20,6 +20,16 @@ pub trait BatchSink: Send + Sync + 'static {
     fn write_typed(&self, batch: Vec<TypedRecord>) -> impl Future<Output = Result<u64, ClientError>> + Send;
 }
 
+/// Also takes sorted records.
+pub trait SortedSink: BatchSink {
+    /// Announces records by ascending sample keys, each with the bytes near it. Returns the first key and the leader of each
+    /// shard, if they are known.
+    fn prepare(&self, samples: &[(Bytes, u64)]) -> impl Future<Output = Vec<(Bytes, u64)>>;
+
+    /// Writes a large batch of strictly ascending keys.
+    fn write_sorted(&self, batch: Vec<(Bytes, Bytes)>) -> impl Future<Output = Result<(), ClientError>> + Send;
+}
+
 #[derive(Debug)]
 pub(super) enum Content {
     /// A string, or a collection that fits into one request.
@@ -59,12 +69,13 @@ impl<S: BatchSink> Writer<Content> for S {
     }
 }
 
+/// Whether a plain write can store it. Only a typed write checks that the cluster supports mapped keys.
+pub(super) fn is_plain(record: &TypedRecord) -> bool {
+    record.r#type() == ValueType::String && record.expires_at_ms == 0 && !record.key.starts_with(keys::PREFIX)
+}
+
 /// Writes whole records. It prefers plain writes, which also work on a standalone node and on those of every release.
 pub(super) async fn write_batch(sink: &impl BatchSink, records: Vec<TypedRecord>) -> Result<(), ClientError> {
-    // Only a typed write checks that the cluster supports mapped keys.
-    let is_plain = |record: &TypedRecord| {
-        record.r#type() == ValueType::String && record.expires_at_ms == 0 && !record.key.starts_with(keys::PREFIX)
-    };
     if records.iter().all(is_plain) {
         let pairs: Vec<_> = records.into_iter().map(|record| (record.key, record.value)).collect();
         sink.write(pairs).await

@@ -11,11 +11,17 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::join_all;
-use thermocline_client::{Batch, Client, Error as ClientError, ErrorKind, KeyRange, Options};
-use thermocline_proto::v1::TypedRecord;
+use thermocline_backup::{Cluster, Monitor};
+use thermocline_client::{Batch, Client, Error as ClientError, ErrorKind, KeyRange, Options, ScanOptions, prefix_end};
+use thermocline_proto::{FIRST_OWN_KEY, v1::TypedRecord};
+use thermocline_structures::split_point;
 use tokio::time::Instant;
 
-use super::{records::BatchSink, retry};
+use super::{
+    pipeline::BATCH_BYTES,
+    records::{BatchSink, SortedSink},
+    retry,
+};
 use crate::{interrupt::Interrupt, spool::record_weight};
 
 /// Writes batches through a client, one part for each shard.
@@ -63,6 +69,10 @@ enum Attempt {
 
 /// A smaller import stays in the fastest tier, and leaves no small files in the slowest.
 const BULK_AFTER_BYTES: u64 = 4 << 20;
+/// The batch size for sorted records that go among existing ones, whose clients would wait for a large batch.
+const INTERLEAVED_RECORDS: usize = 500;
+/// Bounds the calls that only make an import faster.
+const OPTIONAL_CALL_TIME: Duration = Duration::from_secs(5);
 
 impl StoreSink {
     /// Writes through `client`. Unless its timeout was changed, one call may take all of `patience`: a node whose fastest tier
@@ -157,6 +167,13 @@ impl StoreSink {
         }
     }
 
+    /// Whether a range is known to have no record.
+    async fn is_vacant(&self, start: Bytes, end: Bytes) -> bool {
+        let mut scan = self.client.scan(ScanOptions { start, end, reverse: false, limit: Some(1), keys_only: true });
+        let first = tokio::time::timeout(OPTIONAL_CALL_TIME, Box::pin(scan.next())).await;
+        matches!(first, Ok(Ok(None)))
+    }
+
     /// The changes that may be one batch together: those of one shard.
     async fn by_owner(&self, changes: &[Change]) -> Result<Vec<Vec<Change>>, ClientError> {
         let mut parts: BTreeMap<Bytes, (KeyRange, Vec<Change>)> = BTreeMap::new();
@@ -189,5 +206,45 @@ impl BatchSink for StoreSink {
 
     async fn write_typed(&self, batch: Vec<TypedRecord>) -> Result<u64, ClientError> {
         self.patiently(batch.into_iter().map(Change::Typed).collect()).await
+    }
+}
+
+impl SortedSink for StoreSink {
+    async fn prepare(&self, samples: &[(Bytes, u64)]) -> Vec<(Bytes, u64)> {
+        let bytes: u64 = samples.iter().map(|(_, bytes)| bytes).sum();
+        let ([(first, _), .., (last, _)], BULK_AFTER_BYTES..) = (samples, bytes) else { return Vec::new() };
+        if let Some(sent) = &self.bulk_bytes {
+            sent.fetch_max(BULK_AFTER_BYTES, Ordering::Relaxed);
+        }
+        let mut range = Bytes::new()..Bytes::new();
+        if !self.is_vacant(Bytes::new(), Bytes::new()).await {
+            range = Bytes::copy_from_slice(split_point(first))..prefix_end(split_point(last));
+            if !self.is_vacant(range.start.clone(), range.end.clone()).await {
+                return Vec::new();
+            }
+        }
+        if range.end.is_empty() {
+            range.end = Bytes::from_static(FIRST_OWN_KEY);
+        }
+        let client = self.client.clone();
+        let nodes = move || (0..client.nodes().len()).filter_map(|node| client.admin_channel(node)).collect();
+        let cluster = Cluster::new(nodes, Monitor::new(OPTIONAL_CALL_TIME));
+        let shards = Box::pin(cluster.spread(samples.to_vec(), range)).await.unwrap_or_else(|error| {
+            tracing::info!(%error, "cannot split the shards in advance");
+            Vec::new()
+        });
+        shards.into_iter().map(|(range, leader)| (range.start, leader)).collect()
+    }
+
+    async fn write_sorted(&self, batch: Vec<(Bytes, Bytes)>) -> Result<(), ClientError> {
+        if batch.len() < 2 || self.is_vacant(batch[0].0.clone(), batch[batch.len() - 1].0.clone()).await {
+            return Box::pin(self.write(batch)).await;
+        }
+        let bytes: usize = batch.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let records = batch.len().div_ceil(bytes / BATCH_BYTES + 1).min(INTERLEAVED_RECORDS);
+        for part in batch.chunks(records) {
+            Box::pin(self.write(part.to_vec())).await?;
+        }
+        Ok(())
     }
 }

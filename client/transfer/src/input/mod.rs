@@ -4,6 +4,7 @@ mod compression;
 mod encoding;
 mod frames;
 mod streamed;
+mod supply;
 mod zip_archive;
 
 use std::{
@@ -17,13 +18,15 @@ use std::{
 pub use encoding::TextEncoding;
 use thermocline_structures::rdb;
 
-use self::streamed::StreamedInput;
+pub(crate) use self::supply::Supply;
+use self::{streamed::StreamedInput, supply::SharedStream};
 use crate::{error::TransferError, interrupt::Interrupt, parse::LineError};
 
 /// An open file or pipe.
 pub struct Input {
     pub(crate) content: Content,
     pub(crate) position: SourcePosition,
+    pub(crate) supply: Supply,
     /// `None` unless it is a regular file.
     pub length: Option<u64>,
 }
@@ -36,7 +39,7 @@ impl Input {
 
     /// Opens `path`, or standard input for `-`, and detects its compression.
     pub fn open(path: &Path, interrupt: &Interrupt) -> Result<Self, TransferError> {
-        let ((source, length), position) = (open(path, interrupt)?, SourcePosition::default());
+        let ((source, supply), position) = (open(path, interrupt)?, SourcePosition::default());
         let content = Content::open(source, &position).map_err(|source| {
             if interrupt.asked() {
                 TransferError::Interrupted { records: 0, resume: "run the same command again" }
@@ -44,14 +47,18 @@ impl Input {
                 TransferError::Refused { source: LineError::Read { line: 1, source } }
             }
         })?;
-        Ok(Self { content, position, length })
+        let length = if let Supply::File(length) = &supply { Some(*length) } else { None };
+        Ok(Self { content, position, supply, length })
     }
 }
 
 /// The input, and its length where it is a file. What else it may be, standard input, a pipe, a device, can wait for ever, and
 /// is interrupted then.
-fn open(path: &Path, interrupt: &Interrupt) -> Result<(Source, Option<u64>), TransferError> {
-    let streamed = |input: StreamedInput| (Source::Stream(Box::new(input)), None);
+fn open(path: &Path, interrupt: &Interrupt) -> Result<(Source, Supply), TransferError> {
+    let streamed = |input: StreamedInput| {
+        let shared = SharedStream::new(input);
+        (Source::Stream(Box::new(shared.clone())), Supply::Stream(shared))
+    };
     if path.as_os_str() == "-" {
         return Ok(streamed(StreamedInput::stdin(interrupt.clone())));
     }
@@ -64,7 +71,7 @@ fn open(path: &Path, interrupt: &Interrupt) -> Result<(Source, Option<u64>), Tra
         return Ok(streamed(StreamedInput::file(path.to_owned(), interrupt.clone())));
     }
     let file = File::open(path).map_err(failed)?;
-    Ok((Source::File(file), Some(metadata.len())))
+    Ok((Source::File(file), Supply::File(metadata.len())))
 }
 
 /// The bytes of an import, as they are stored.

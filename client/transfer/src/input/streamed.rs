@@ -2,11 +2,12 @@
 //! opening of a named pipe that nobody writes to.
 
 use std::{
+    collections::VecDeque,
     fs::File,
     io::{self, Read},
     path::PathBuf,
     sync::mpsc::{Receiver, RecvTimeoutError, sync_channel},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use crate::interrupt::Interrupt;
@@ -18,6 +19,9 @@ const GLANCE: Duration = Duration::from_millis(50);
 /// Reads on a thread of its own, which nobody waits for.
 pub struct StreamedInput {
     chunks: Receiver<io::Result<Vec<u8>>>,
+    /// The chunks that were read ahead, and their size.
+    queue: VecDeque<io::Result<Vec<u8>>>,
+    queued_bytes: usize,
     interrupt: Interrupt,
     chunk: Vec<u8>,
     given: usize,
@@ -37,7 +41,7 @@ impl StreamedInput {
     }
 
     fn of<R: Read>(open: impl FnOnce() -> io::Result<R> + Send + 'static, interrupt: Interrupt) -> Self {
-        let (sender, chunks) = sync_channel(1);
+        let (sender, chunks) = sync_channel(16);
         std::thread::spawn(move || {
             let mut source = match open() {
                 Ok(source) => source,
@@ -47,28 +51,55 @@ impl StreamedInput {
                     return;
                 }
             };
+            let mut chunk = vec![0; CHUNK_BYTES];
             loop {
-                let mut chunk = vec![0; CHUNK_BYTES];
                 let read = source.read(&mut chunk);
                 let over = !matches!(read, Ok(1..));
-                let sent = sender.send(read.map(|length| {
-                    chunk.truncate(length);
-                    chunk
-                }));
+                let sent = sender.send(read.map(|length| chunk[..length].to_vec()));
                 // Nobody reads any more, or there is nothing more to read.
                 if sent.is_err() || over {
                     return;
                 }
             }
         });
-        Self { chunks, interrupt, chunk: Vec::new(), given: 0 }
+        Self { chunks, queue: VecDeque::new(), queued_bytes: 0, interrupt, chunk: Vec::new(), given: 0 }
+    }
+
+    /// The bytes that were read ahead.
+    pub const fn ahead(&self) -> usize {
+        self.queued_bytes
+    }
+
+    /// Waits for `bytes` ahead or for the end of the input. Returns `false` after `patience`, or if it is interrupted.
+    pub fn read_ahead(&mut self, bytes: usize, patience: Duration) -> bool {
+        let start = Instant::now();
+        while self.queued_bytes < bytes {
+            if self.interrupt.asked() || start.elapsed() >= patience {
+                return false;
+            }
+            match self.chunks.recv_timeout(GLANCE) {
+                Ok(chunk) => {
+                    self.queued_bytes += chunk.as_ref().map_or(0, Vec::len);
+                    self.queue.push_back(chunk);
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+        }
+        true
+    }
+
+    fn next_chunk(&mut self) -> Result<io::Result<Vec<u8>>, RecvTimeoutError> {
+        let Some(chunk) = self.queue.pop_front() else { return self.chunks.recv_timeout(GLANCE) };
+        self.queued_bytes -= chunk.as_ref().map_or(0, Vec::len);
+        Ok(chunk)
     }
 }
 
 impl Read for StreamedInput {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.given == self.chunk.len() {
-            match self.chunks.recv_timeout(GLANCE) {
+            match self.next_chunk() {
                 Ok(Ok(chunk)) if chunk.is_empty() => return Ok(0),
                 Ok(chunk) => (self.chunk, self.given) = (chunk?, 0),
                 Err(RecvTimeoutError::Timeout) if self.interrupt.asked() => {
@@ -97,6 +128,17 @@ mod tests {
         let (mut read, source) = (Vec::new(), io::Cursor::new(bytes.clone()));
         StreamedInput::of(|| Ok(source), interrupt).read_to_end(&mut read).unwrap();
         assert!(read == bytes);
+    }
+
+    #[test]
+    fn reading_ahead_notices_a_stall_and_keeps_the_bytes() {
+        let (reader, mut writer) = io::pipe().unwrap();
+        let mut stream = StreamedInput::of(|| Ok(reader), Interrupt::never());
+        io::Write::write_all(&mut writer, b"abc").unwrap();
+        assert!(stream.read_ahead(3, Duration::MAX) && !stream.read_ahead(4, GLANCE));
+        drop(writer);
+        assert!(stream.read_ahead(4, Duration::MAX), "the end is no stall");
+        assert_eq!(io::read_to_string(stream).unwrap(), "abc");
     }
 
     #[test]

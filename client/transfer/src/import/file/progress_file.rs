@@ -11,6 +11,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+use super::segment::Segment;
 use crate::{
     error::TransferError,
     parse::{FileFormat, Mark},
@@ -29,7 +30,12 @@ struct Progress {
     offset: u64,
     /// Hexadecimal: JSON numbers of 64 bits do not survive every reader.
     hash: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    segments: Vec<Segment>,
 }
+
+/// The position before which all is written, the number of written records, and what is written beyond that position.
+type Saved = (Mark, u64, Vec<Segment>);
 
 /// The progress of one import.
 #[derive(Debug, Clone)]
@@ -54,12 +60,12 @@ impl ProgressFile {
     }
 
     /// As [`Self::load`], but checks that an unfinished import is resumed, and no other.
-    pub fn starting_point(&self, resume: bool) -> Result<Option<(Mark, u64)>, TransferError> {
+    pub fn starting_point(&self, resume: bool) -> Result<Option<Saved>, TransferError> {
         match (self.load()?, resume) {
             // Of an import that wrote nothing there is nothing to decide.
-            (Some((_, 0)), _) | (None, false) => Ok(None),
+            (Some((_, 0, _)), _) | (None, false) => Ok(None),
             (Some(earlier), true) => Ok(Some(earlier)),
-            (Some((_, records)), false) => Err(TransferError::Unfinished { path: self.path.clone(), records }),
+            (Some((_, records, _)), false) => Err(TransferError::Unfinished { path: self.path.clone(), records }),
             (None, true) => Err(TransferError::NothingToResume { path: self.path.clone() }),
         }
     }
@@ -68,7 +74,7 @@ impl ProgressFile {
     ///
     /// # Errors
     /// Where it cannot be read or belongs to an import with other options.
-    pub fn load(&self) -> Result<Option<(Mark, u64)>, TransferError> {
+    pub fn load(&self) -> Result<Option<Saved>, TransferError> {
         let text = match fs::read_to_string(&self.path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -77,7 +83,7 @@ impl ProgressFile {
         let progress = self.parsed(&text)?;
         if progress.records == 0 {
             // Nothing depends on that run, so the file and the options may have changed.
-            return Ok(Some((Mark::BEGIN, 0)));
+            return Ok(Some((Mark::BEGIN, 0, Vec::new())));
         }
         if progress.options != self.options {
             let options = if progress.options.is_empty() { "the default options" } else { &progress.options };
@@ -92,14 +98,14 @@ impl ProgressFile {
         let hash = u64::from_str_radix(&progress.hash, 16)
             .map_err(|error| self.mismatch(format!("its hash is not a number: {error}")))?;
         let mark = Mark { line: progress.line, offset: progress.offset, hash };
-        Ok(Some((mark, progress.records)))
+        Ok(Some((mark, progress.records, progress.segments)))
     }
 
     /// Notes that everything before `mark` is written.
     ///
     /// # Errors
     /// Where it cannot be written.
-    pub fn save(&self, mark: Mark, records: u64) -> Result<(), TransferError> {
+    pub fn save(&self, mark: Mark, records: u64, segments: &[Segment]) -> Result<(), TransferError> {
         let progress = Progress {
             format: self.format,
             prefix: self.prefix.clone(),
@@ -108,6 +114,7 @@ impl ProgressFile {
             line: mark.line,
             offset: mark.offset,
             hash: format!("{:016x}", mark.hash),
+            segments: segments.iter().filter(|segment| segment.is_begun()).cloned().collect(),
         };
         let text = serde_json::to_string(&progress).map_err(|error| self.failed("writing", error.into()))?;
         let aside = self.path.with_added_extension("new");
@@ -160,8 +167,8 @@ mod tests {
         let file = ProgressFile::new(path.clone(), FileFormat::Jsonl, "a/".to_owned());
         assert_eq!(file.load().unwrap(), None);
         let mark = Mark { line: 3, offset: 40, hash: u64::MAX };
-        file.save(mark, 2).unwrap();
-        assert_eq!(file.load().unwrap(), Some((mark, 2)));
+        file.save(mark, 2, &[]).unwrap();
+        assert_eq!(file.load().unwrap(), Some((mark, 2, Vec::new())));
 
         let other_prefix = ProgressFile::new(path.clone(), FileFormat::Jsonl, "b/".to_owned());
         assert!(matches!(other_prefix.load(), Err(TransferError::Mismatch { .. })));
@@ -170,8 +177,8 @@ mod tests {
         let other_format = ProgressFile::new(path, FileFormat::Csv, "a/".to_owned());
         assert!(matches!(other_format.load(), Err(TransferError::Mismatch { .. })));
 
-        file.save(mark, 0).unwrap();
-        assert_eq!(other_key.load().unwrap(), Some((Mark::BEGIN, 0)), "no record depends on the options");
+        file.save(mark, 0, &[]).unwrap();
+        assert_eq!(other_key.load().unwrap(), Some((Mark::BEGIN, 0, Vec::new())), "no record depends on the options");
 
         file.remove().unwrap();
         file.remove().unwrap();

@@ -23,6 +23,7 @@ struct Memory {
     steps: Mutex<Vec<u64>>,
     warnings: Mutex<Vec<String>>,
     is_interrupted: bool,
+    sorts: bool,
     directory: OnceLock<tempfile::TempDir>,
     /// A batch that holds this key is refused.
     refuses: Option<&'static str>,
@@ -50,6 +51,17 @@ impl BatchSink for Memory {
         let length = batch.last().map_or(0, |record| record.offset + record.elements.len() as u64);
         self.typed.lock().unwrap().extend(batch);
         Ok(length)
+    }
+}
+
+impl SortedSink for Memory {
+    async fn prepare(&self, _samples: &[(Bytes, u64)]) -> Vec<(Bytes, u64)> {
+        ["", "m", "n", "o"].map(|start| (Bytes::from(start), 1)).to_vec()
+    }
+
+    async fn write_sorted(&self, batch: Vec<(Bytes, Bytes)>) -> Result<(), ClientError> {
+        assert!(batch.windows(2).all(|pair| pair[0].0 < pair[1].0));
+        self.write(batch).await
     }
 }
 
@@ -92,7 +104,12 @@ async fn import(text: &str, memory: &Arc<Memory>, prefix: &'static str, resume: 
     };
     let resumption =
         Resumption { path: path.with_extension("progress"), resume, restart: !resume, ..Resumption::default() };
-    FileImport::open(import, input, None, None, &ReadOptions::default(), Some(resumption))?.run(memory.clone()).await?;
+    let file = FileImport::open(import, input, None, None, &ReadOptions::default(), Some(resumption))?;
+    if memory.sorts {
+        file.run_sorted_with(memory.clone(), Sizes { run_bytes: 60, batch_bytes: 100, batch_records: 2 }).await?;
+    } else {
+        file.run(memory.clone()).await?;
+    }
     Ok(tally.counts().records)
 }
 
@@ -202,4 +219,56 @@ async fn expired_records_cause_a_warning() {
     import(&text, &memory, "", false).await.unwrap();
     let warnings = memory.warnings.lock().unwrap();
     assert!(matches!(&warnings[..], [one] if one.contains("deleted: 1, first") && one.contains("old")), "{warnings:?}");
+}
+
+#[tokio::test]
+async fn a_sorted_import_writes_the_last_value_of_each_key_before_a_bad_line() {
+    let memory = Arc::new(Memory { sorts: true, ..Memory::default() });
+    let text = lines(&["z", "a", "z", "m", "z"]);
+    let error = import(&format!("{text}torn"), &memory, "", false).await.unwrap_err();
+    assert!(matches!(&error, TransferError::Line { source, records: 5, .. } if source.line() == 6), "{error}");
+    assert_eq!(memory.keys(), ["a", "m", "z"]);
+    assert_eq!(memory.records.lock().unwrap()[&Bytes::from("z")], "4");
+
+    memory.records.lock().unwrap().clear();
+    let records = import(&(text + &lines(&["a"])), &memory, "", true).await.unwrap();
+    assert_eq!((records, memory.keys()), (6, vec!["a".to_owned()]));
+}
+
+#[tokio::test]
+async fn a_typed_record_and_what_follows_it_are_written_after_the_sorted_records() {
+    let memory = Arc::new(Memory { sorts: true, ..Memory::default() });
+    let text = lines(&["z", "a"]) + &list_lines(0..9) + &lines(&["a"]);
+    assert_eq!(import(&text, &memory, "", false).await.unwrap(), 4);
+    assert_eq!(memory.records.lock().unwrap()[&Bytes::from("a")], "0");
+    assert_eq!(memory.typed.lock().unwrap().len(), 3);
+}
+
+const SHUFFLED: [&str; 7] = ["e", "b", "z", "d", "a", "c", "b"];
+
+/// An empty store with the progress file of a sorted import that has written a, b and z.
+async fn after_sorted_failure(sorts: bool) -> Arc<Memory> {
+    let memory = Arc::new(Memory { sorts: true, refuses: Some("d"), ..Memory::default() });
+    let error = import(&lines(&SHUFFLED), &memory, "", false).await.unwrap_err();
+    assert!(matches!(error, TransferError::Sorted { records: 4, .. }), "{error}");
+    assert_eq!(memory.keys(), ["a", "b", "z"]);
+    Arc::new(Memory { sorts, directory: Arc::into_inner(memory).unwrap().directory, ..Memory::default() })
+}
+
+#[tokio::test]
+async fn a_sorted_import_resumes_on_either_path_without_repeating_records() {
+    for sorts in [true, false] {
+        let memory = after_sorted_failure(sorts).await;
+        assert_eq!(import(&(lines(&SHUFFLED) + &lines(&["z"])), &memory, "", true).await.unwrap(), 8);
+        assert_eq!(memory.keys(), ["c", "d", "e", "z"]);
+    }
+}
+
+#[tokio::test]
+async fn a_sorted_import_does_not_resume_with_a_changed_or_shorter_input() {
+    let memory = after_sorted_failure(true).await;
+    for text in [lines(&SHUFFLED).replace('4', "9"), lines(&SHUFFLED[..6])] {
+        let error = import(&text, &memory, "", true).await.unwrap_err();
+        assert!(matches!(error, TransferError::Mismatch { .. }) && memory.keys().is_empty(), "{error}");
+    }
 }

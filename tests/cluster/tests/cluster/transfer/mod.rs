@@ -2,6 +2,7 @@
 
 pub(crate) mod files;
 mod restore;
+mod sorted;
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -1,0 +1,176 @@
+//! Sorts a large input before it is written, so that replicas can store its batches as table files.
+//!
+//! A *segment* is as much of the input as one sorter takes, usually all of it. It is written in several key ranges at once, and
+//! completely before any later record. The batches are ordinary writes, so the order is all that changes.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::Bytes;
+use thermocline_client::KeyRange;
+use thermocline_proto::FIRST_OWN_KEY;
+use tokio::task::{JoinSet, spawn_blocking};
+
+use super::{FileImport, segment::Segment};
+use crate::{
+    error::Stop,
+    import::records::{SortedSink, is_plain},
+    sort::{MAX_MERGES, Merge, Sorted, SortedBatch, Sorter},
+};
+
+const MIN_MERGES: usize = 4;
+
+#[derive(Clone, Copy)]
+pub(super) struct Sizes {
+    pub run_bytes: usize,
+    pub batch_bytes: usize,
+    pub batch_records: usize,
+}
+
+impl Sizes {
+    /// A batch becomes a table file.
+    pub(super) const DEFAULT: Self = Self { run_bytes: 64 << 20, batch_bytes: 3 << 20, batch_records: 32_768 };
+}
+
+/// The progress in one key range.
+struct Lane {
+    merge: Merge,
+    start: Bytes,
+    /// Of the latest batch.
+    last_key: Vec<u8>,
+    records: u64,
+}
+
+impl FileImport {
+    /// Writes segments until the input ends, stalls or has a record that is not plain, or until scratch space is short.
+    pub(super) async fn copy_sorted(&mut self, sink: &Arc<impl SortedSink>, sizes: Sizes) -> Result<(), Stop> {
+        loop {
+            let mut sorter = match Sorter::open(sizes.run_bytes) {
+                Ok(sorter) => sorter,
+                Err(error) => {
+                    tracing::info!(%error, "cannot sort in $TMPDIR; writing in the order of the input");
+                    return Ok(());
+                }
+            };
+            let (mut end, mut bad_line, mut shown) = (self.acknowledged, None, 0);
+            while !sorter.is_full() && self.supply.is_flowing() {
+                match self.read_entry() {
+                    Ok(Some(entry)) if is_plain(entry.content.head()) && entry.key[..] < *FIRST_OWN_KEY => {
+                        sorter.push(&entry.key, &entry.content.head().value).await?;
+                        end = entry.end;
+                    }
+                    Ok(other) => {
+                        self.unread = other;
+                        break;
+                    }
+                    Err(stop @ Stop::Line(_)) if !self.import.interrupt.asked() => {
+                        bad_line = Some(stop);
+                        break;
+                    }
+                    Err(stop) => return Err(stop),
+                }
+                if shown != self.position.bytes() {
+                    shown = self.position.bytes();
+                    self.import.tally.observer.read(shown);
+                }
+            }
+            self.reader.take_warnings().iter().for_each(|warning| self.import.tally.warn(warning));
+            let (has_more, sorted) = (sorter.is_full(), sorter.finish().await?);
+            self.segments.push(Segment::new(end));
+            self.write_segment(&sorted, sink, sizes).await?;
+            self.advance(end, 0)?;
+            if !has_more {
+                return bad_line.map_or(Ok(()), Err);
+            }
+        }
+    }
+
+    async fn write_segment(&mut self, sorted: &Sorted, sink: &Arc<impl SortedSink>, sizes: Sizes) -> Result<(), Stop> {
+        let (samples, total) = (sorted.samples(), sorted.records());
+        self.import.tally.observer.merged(0, total);
+        let shards = tokio::select! {
+            shards = Box::pin(sink.prepare(&samples)) => shards,
+            () = self.import.interrupt.clone().wait() => return Err(Stop::Interrupted),
+        };
+        let (ranges, width) = plan_lanes(&samples, shards);
+        let mut waiting = ranges.into_iter().map(|range| Lane {
+            start: range.start().clone(),
+            merge: sorted.merge(range),
+            last_key: Vec::new(),
+            records: 0,
+        });
+        let (mut tasks, mut done, mut failure) = (JoinSet::new(), 0, None);
+        for lane in waiting.by_ref().take(width) {
+            tasks.spawn(write_next(lane, Arc::clone(sink), sizes));
+        }
+        // After a failure, the batches in flight still finish, so that a resumed import does not repeat them.
+        while let Some(joined) = tasks.join_next().await {
+            let next = match joined? {
+                Ok(Some(lane)) => {
+                    if let Some(segment) = self.segments.last_mut() {
+                        segment.extend(&lane.start, &lane.last_key);
+                    }
+                    done += lane.records;
+                    self.import.tally.observer.merged(done, total);
+                    self.advance(self.acknowledged, lane.records)?;
+                    Some(lane)
+                }
+                Ok(None) => waiting.next(),
+                Err(stop) => {
+                    failure = failure.or(Some(stop));
+                    None
+                }
+            };
+            if self.import.interrupt.asked() {
+                failure = Some(Stop::Interrupted);
+            }
+            if let Some(lane) = next.filter(|_| failure.is_none()) {
+                tasks.spawn(write_next(lane, Arc::clone(sink), sizes));
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+}
+
+/// Writes one batch. Returns `None` at the end of the lane.
+async fn write_next<S: SortedSink>(mut lane: Lane, sink: Arc<S>, sizes: Sizes) -> Result<Option<Lane>, Stop> {
+    let read = move || (lane.merge.next_batch(sizes.batch_bytes, sizes.batch_records), lane);
+    let (batch, lane) = spawn_blocking(read).await?;
+    let SortedBatch { pairs, records } = batch.map_err(Stop::Scratch)?;
+    let Some(last_key) = pairs.last().map(|(key, _)| key.to_vec()) else { return Ok(None) };
+    Box::pin(sink.write_sorted(pairs)).await.map_err(|error| Stop::Sorted(Box::new(error)))?;
+    Ok(Some(Lane { last_key, records, ..lane }))
+}
+
+/// Divides all keys into ranges whose leaders take turns, and says how many to write at once. `shards` has first keys and leaders.
+fn plan_lanes(samples: &[(Bytes, u64)], shards: Vec<(Bytes, u64)>) -> (Vec<KeyRange>, usize) {
+    let mut starts: BTreeMap<Bytes, u64> = shards.into_iter().collect();
+    if starts.len() < MIN_MERGES {
+        // The leaders are unknown, so each range counts as another's.
+        let quantiles = samples.iter().step_by(samples.len().div_ceil(MAX_MERGES).max(1)).skip(1);
+        starts = quantiles.map(|(key, _)| key.clone()).zip(1_u64..).collect();
+    }
+    starts.entry(Bytes::new()).or_default();
+    let ends = starts.keys().skip(1).cloned().chain([Bytes::new()]);
+    let (mut turns, mut lanes) = (BTreeMap::<u64, usize>::new(), Vec::<(usize, KeyRange)>::new());
+    for ((start, leader), end) in starts.iter().zip(ends) {
+        let turn = turns.entry(*leader).or_default();
+        *turn += 1;
+        lanes.extend(KeyRange::new(start.clone(), end).ok().map(|range| (*turn, range)));
+    }
+    lanes.sort_by_key(|(turn, _)| *turn);
+    (lanes.into_iter().map(|(_, range)| range).collect(), (2 * turns.len()).clamp(MIN_MERGES, MAX_MERGES))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lanes_cover_all_keys_and_alternate_between_leaders() {
+        let shards = [("b", 1), ("c", 1), ("d", 2), ("e", 2)].map(|(start, leader)| (Bytes::from(start), leader));
+        let expected = [("", "b"), ("b", "c"), ("d", "e"), ("c", "d"), ("e", "")];
+        let expected = expected.map(|(start, end)| KeyRange::new(start, end).unwrap());
+        assert_eq!(plan_lanes(&[], shards.to_vec()), (expected.to_vec(), 6));
+        assert_eq!(plan_lanes(&[], Vec::new()).0, [KeyRange::all()]);
+    }
+}
