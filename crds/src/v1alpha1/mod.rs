@@ -42,7 +42,7 @@ pub use migration_policy::{
 };
 pub use pool_defaults::{PoolDefaults, ValidatedDefaults};
 pub(crate) use pool_extensions::pool_definition;
-pub use pool_extensions::{Archive, Layer, PoolExtensions};
+pub use pool_extensions::{Archive, Layer, OnHostDrain, PoolExtensions, SpreadExtensions};
 pub use storage_cluster::{
     DeletionPolicy, Durability, Listeners, StorageCluster, StorageClusterSpec, StorageClusterStatus, ValidatedCluster,
     WaitingProposals,

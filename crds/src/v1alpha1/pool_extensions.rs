@@ -63,6 +63,42 @@ pub struct PoolExtensions {
     /// not change. The condition ScalingLimited gives the current size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscaling: Option<Autoscaling>,
+    /// What a drain of a host does to its node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_host_drain: Option<OnHostDrain>,
+    /// Further fields of `spread`.
+    #[serde(default, skip_serializing_if = "SpreadExtensions::is_empty")]
+    pub spread: SpreadExtensions,
+}
+
+/// What a drain of a Kubernetes node does to a node whose volumes are bound to that host. With `Wait`, the default, the pod is
+/// evicted and waits for the host. With `Evacuate`, the drain waits until the node's replicas have moved, unless the host has
+/// the annotation `thermocline.dev/maintenance: reboot`. Kubernetes only.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OnHostDrain {
+    /// The pod is evicted, and waits for its host.
+    Wait,
+    /// The node is drained and replaced.
+    Evacuate,
+}
+
+/// Further fields of a StoragePool's `spec.spread`.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct SpreadExtensions {
+    /// While fewer Kubernetes nodes than this are eligible, a pod stays Pending instead of sharing one, so that an autoscaler
+    /// adds a host. It sets `minDomains`, and applies only with `machines: Required`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1024))]
+    pub min_machines: Option<i32>,
+}
+
+impl SpreadExtensions {
+    const fn is_empty(&self) -> bool {
+        self.min_machines.is_none()
+    }
 }
 
 /// The layer of a pool.
@@ -132,6 +168,10 @@ impl PoolExtensions {
             return Err(FieldError { field: "spec.autoscaling".to_owned(), message });
         }
         self.archive.as_ref().map(Archive::cold_age).transpose()?;
+        if self.on_host_drain.is_some() && !self.layer.is_active() {
+            let message = "onHostDrain applies only to an Active pool".to_owned();
+            return Err(FieldError { field: "spec.onHostDrain".to_owned(), message });
+        }
         let name = pool.name_any();
         let service = format!("{}-{name}", pool.spec.cluster);
         if self.layer == Layer::Edge

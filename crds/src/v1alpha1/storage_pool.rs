@@ -65,7 +65,7 @@ pub struct StoragePoolSpec {
     /// Compute resources of each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
-    /// Topology spread of new pods. A pod that already has volumes is scheduled where they are. Kubernetes only.
+    /// Topology spread of the pods. A pod always returns to the zone or host that its volumes are bound to. Kubernetes only.
     #[serde(default)]
     pub spread: Spread,
     /// PodTemplateSpec that is merged into the pods of the nodes, for labels, annotations, `nodeSelector`,

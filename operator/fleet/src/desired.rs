@@ -372,7 +372,9 @@ pub fn ignored(object: &Object) -> Vec<String> {
         Object::StoragePool(pool) => {
             let StoragePoolSpec { pod_template, spread, tiers, .. } = &pool.spec;
             fields.extend(pod_template.is_some().then_some("spec.podTemplate"));
-            fields.extend((*spread != Spread::default()).then_some("spec.spread"));
+            let has_spread = *spread != Spread::default() || pool.extensions().spread.min_machines.is_some();
+            fields.extend(has_spread.then_some("spec.spread"));
+            fields.extend(pool.extensions().on_host_drain.map(|_| "spec.onHostDrain"));
             let has_class = tiers.iter().any(|tier| tier.storage_class_name.is_some());
             fields.extend(has_class.then_some("spec.tiers.storageClassName"));
         }
