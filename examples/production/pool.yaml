@@ -6,6 +6,10 @@ metadata:
 spec:
   cluster: prod
   replicas: 4
+  # The disks are local, so a drain of a host waits until its replicas have moved (docs/operations/hosts.md).
+  onHostDrain: Evacuate
+  spread:
+    minMachines: 4
   tiers:
     - name: hot
     - name: warm

@@ -200,7 +200,8 @@ impl<H: Home> Controller<H> {
         let (mut steps, mut shard_moves) = (BTreeMap::new(), BTreeMap::new());
         if act {
             // Nodes are started again also where others cannot be told of them.
-            let told = self.protect(&desired).await.and(self.publish(&desired, &observed, &plan).await);
+            let told =
+                self.protect(&desired, &observed, &plan).await.and(self.publish(&desired, &observed, &plan).await);
             let told = told.and(Box::pin(self.deliver_bundle(&objects, &desired, &observed)).await);
             self.forget_gone(&desired, &observed, &mut objects).await?;
             for (node, reason) in &plan.held {
@@ -237,6 +238,7 @@ impl<H: Home> Controller<H> {
         let (unstarted, refusals) = (self.unstarted.clone(), self.migrations.refusals.clone());
         let mut concerns = [self.home.concerns(), self.layer_concerns(&objects)].concat();
         concerns.extend(self.security.concerns());
+        concerns.extend(self.blocked_host_drain(&desired, &observed, &statuses));
         concerns.extend_from_slice(self.migrations.history.health.concerns());
         self.write_statuses(
             &objects,

@@ -13,6 +13,7 @@ use thermocline_node_config::{Listen, NodeConfig, RedisConfig, ShardsConfig};
 use thermocline_proto::v1;
 
 use crate::autoscaling;
+use crate::evacuation;
 use crate::followed;
 use crate::held_tiers;
 use crate::home::{NodeRun, Observed, Placement};
@@ -39,7 +40,8 @@ pub struct DesiredNode {
     pub governed_by: Option<ValidatedPolicy>,
     /// How often the cluster keeps data.
     pub replication: ValidatedReplication,
-    /// Whether it is to give away everything and go: it is `offline` or a `misfit`, or its pool has become smaller or was deleted.
+    /// Whether it is to give away everything and go: it is `offline` or a `misfit`, its host is being drained, or its pool has
+    /// become smaller or was deleted.
     pub leaves: bool,
     /// Whether a person wants it to go.
     pub offline: bool,
@@ -242,7 +244,9 @@ fn add_pool(
     let before = roster.clone();
     let misfit = misfit(roster, parts, pool_name, tiers, placement);
     let misfit = |number| misfit.as_ref().filter(|(of, _)| *of == number).map(|(_, why)| why.clone());
-    let nodes = roster.fill(replicas, |number| before.is_offline(number) || misfit(number).is_some());
+    let evacuated = evacuation::leaving(roster, |number| placement.host_state(&node_name(pool_name, number)));
+    let nodes = roster
+        .fill(replicas, |number| before.is_offline(number) || misfit(number).is_some() || evacuated.contains(&number));
     let nodes: Vec<_> = nodes.into_iter().map(|(number, leaves)| (number, leaves, place(number))).collect();
     let shards = ShardsConfig {
         cluster_id: parts.uids.get(pool.cluster.as_str()).cloned().unwrap_or_default(),

@@ -62,6 +62,22 @@ impl Volume {
     }
 }
 
+/// How a drain of its host affects a node.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HostState {
+    /// The node may be evicted, because it gets its volumes back afterwards.
+    Evictable,
+    /// As [`Self::Evictable`], and the host is being drained.
+    AwaitsEviction,
+    /// The node's replicas must move before the host goes.
+    Pinned,
+    /// As [`Self::Pinned`], and the host is being drained.
+    AwaitsEvacuation,
+    /// As [`Self::AwaitsEvacuation`], but the node has stopped and cannot start there again.
+    Stranded,
+}
+
 /// Says where nodes are.
 pub trait Placement {
     /// Where a node is, by its name; it is the one with this number of its pool.
@@ -77,6 +93,12 @@ pub trait Placement {
     #[doc(hidden)]
     fn volume(&self, _node: &str, _tier: &str) -> Option<Volume> {
         None
+    }
+
+    /// How a drain of its host affects a node.
+    #[doc(hidden)]
+    fn host_state(&self, _node: &str) -> HostState {
+        HostState::Evictable
     }
 
     /// As [`Place::host`], for an edge or a validator.
@@ -330,6 +352,12 @@ pub trait Home: Placement + Send + Sync + 'static {
 
     /// Tells whoever clears machines which nodes are to stay. Here nobody does.
     fn protect(&self, _protection: &Protection) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Forbids the eviction of exactly these nodes, ready or not. This and [`Home::protect`] replace each other.
+    #[doc(hidden)]
+    fn forbid_eviction(&self, _nodes: &[String]) -> impl Future<Output = Result<(), Self::Error>> + Send {
         async { Ok(()) }
     }
 

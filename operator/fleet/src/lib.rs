@@ -11,6 +11,7 @@
 //! - `last_copy`: whether the shards can do without a node, and which nodes the unavailable ones need. Pure.
 //! - `capacity`: whether a filling node is being relieved, and what else would give it room. Pure.
 //! - `autoscaling`: when a pool grows, and how far it has. Pure.
+//! - `evacuation`: which nodes leave a host that is being drained, and which may be evicted meanwhile. Pure.
 //! - [`watch`]: the nodes' Status streams, the only source of figures.
 //! - [`moves`]: the moves that nodes carry out for Migrations.
 //! - [`rebalance`], [`migrations`]: moves between nodes, as the planner sees them and as objects.
@@ -27,6 +28,7 @@ mod capacity;
 pub mod controller;
 mod copies;
 pub mod desired;
+mod evacuation;
 pub mod event;
 mod followed;
 #[doc(hidden)]

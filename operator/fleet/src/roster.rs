@@ -22,6 +22,9 @@ pub struct Roster {
     /// The one that has begun to go because it held records in a tier that was taken away, with that tier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     displaced: Option<(u32, String)>,
+    /// The one whose turn it is to leave a host that is being drained.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) evacuating: Option<u32>,
     /// The layer of the nodes. `None` until the pool has been reconciled with this roster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) layer: Option<Layer>,

@@ -154,6 +154,7 @@ async fn follow(
         return Ok(false);
     }
     Box::pin(home.reconcile_network()).await;
+    Box::pin(home.read_volume_affinities()).await;
     home.tend_volumes().await?;
     if controller.is_none() {
         *controller = Some(Controller::new(Arc::clone(home), settings.clock).await?);

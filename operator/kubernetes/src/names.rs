@@ -18,6 +18,8 @@ pub const TIER_LABEL: &str = "thermocline.dev/tier";
 pub const ROOT_LABEL: &str = "thermocline.dev/root";
 /// On pods, [`thermocline_fleet::home::NodeRun::fingerprint`].
 pub const FINGERPRINT: &str = "thermocline.dev/fingerprint";
+/// On Kubernetes nodes, an annotation: `reboot` says that the host returns from a drain with its disks.
+pub const MAINTENANCE: &str = "thermocline.dev/maintenance";
 
 /// The labels of what belongs to a cluster, and to a node of it.
 pub fn labels(cluster: &str, node: Option<&str>) -> BTreeMap<String, String> {

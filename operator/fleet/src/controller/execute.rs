@@ -60,6 +60,10 @@ impl<H: Home> Controller<H> {
                     self.unstarted.insert(name.clone(), reason);
                 }
             },
+            Action::Replace(_) if self.holds_up_host_drain(name) => {
+                let why = "the rolling restart waits until this node has left its host, which is being drained";
+                self.events.failed(Kind::StorageNode, name, "HeldBack", why).await;
+            }
             Action::Replace(_) if self.waits_for_dns(name).await => {}
             Action::Replace(_) => match self.home.replace(&node.run).await {
                 Ok(()) => {

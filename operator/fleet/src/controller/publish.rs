@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use thermocline_planner::RefusalKind;
+use thermocline_proto::v1;
+
 use super::Controller;
 use crate::copies;
 use crate::desired::{Desired, fingerprint};
-use crate::home::{Home, NodeRun, Observed, Protection};
-use crate::reconcile::Plan;
+use crate::evacuation::{self, EvictionBan};
+use crate::home::{Home, HostState, NodeRun, Observed, Presence, Protection};
+use crate::reconcile::{Action, Plan, serves};
 
 /// What this supervisor has told those who clear machines.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,7 +18,7 @@ pub(super) enum Told {
     Nothing,
     /// A write that failed may have been made all the same.
     Unknown,
-    So(Protection),
+    So(Protection, Option<EvictionBan>),
 }
 
 impl<H: Home> Controller<H> {
@@ -49,7 +53,12 @@ impl<H: Home> Controller<H> {
     }
 
     /// Keeps machines from being cleared while a shard lacks a copy; also while the cluster is paused.
-    pub(super) async fn protect(&mut self, desired: &Desired) -> Result<(), H::Error> {
+    pub(super) async fn protect(
+        &mut self,
+        desired: &Desired,
+        observed: &BTreeMap<String, Observed>,
+        plan: &Plan,
+    ) -> Result<(), H::Error> {
         let statuses = self.watches.latest();
         let are_complete = copies::are_complete(desired, &statuses);
         // What another supervisor told stands until this one has heard the leaders.
@@ -57,12 +66,44 @@ impl<H: Home> Controller<H> {
             return Ok(());
         }
         let told = copies::protection(desired.nodes.keys(), &statuses, are_complete == Some(true));
-        if !matches!(&self.protected, Told::So(known) if *known == told) || !self.home.is_published() {
+        let is_restarting = plan.actions.iter().any(|action| matches!(action, Action::Replace(_)))
+            || observed
+                .iter()
+                .any(|(name, seen)| seen.presence == Presence::Stopping && desired.nodes.contains_key(name));
+        let mut states: BTreeMap<_, _> =
+            desired.nodes.keys().map(|name| (name.clone(), self.home.host_state(name))).collect();
+        evacuation::omit_failed_node(&mut states, |node| serves(statuses.get(node)));
+        let previous = if let Told::So(_, ban) = &self.protected { ban.as_ref() } else { None };
+        let ban = EvictionBan::new(states, &told, is_restarting, previous);
+        let is_current = matches!(&self.protected, Told::So(known, banned) if *known == told && *banned == ban);
+        if !is_current || !self.home.is_published() {
             self.protected = Told::Unknown;
-            self.home.protect(&told).await?;
-            self.protected = Told::So(told);
+            match &ban {
+                Some(ban) => self.home.forbid_eviction(&ban.nodes).await?,
+                None => self.home.protect(&told).await?,
+            }
+            self.protected = Told::So(told, ban);
         }
         Ok(())
+    }
+
+    /// Whether a restart would let the drain of a node's host finish before its replicas have moved.
+    pub(super) fn holds_up_host_drain(&self, node: &str) -> bool {
+        self.home.host_state(node) == HostState::AwaitsEvacuation && serves(self.watches.latest().get(node))
+    }
+
+    /// Describes a drain of a host that cannot finish.
+    pub(super) fn blocked_host_drain(
+        &self,
+        desired: &Desired,
+        observed: &BTreeMap<String, Observed>,
+        statuses: &BTreeMap<String, v1::NodeStatus>,
+    ) -> Option<String> {
+        let cannot_start = |node: &str| {
+            self.unstarted.contains_key(node) || observed.get(node).is_some_and(|seen| seen.hindrance.is_some())
+        };
+        let no_target = self.migrations.refusals.get(&RefusalKind::NoTarget);
+        evacuation::blockage(desired, statuses, |node| self.home.host_state(node), cannot_start, no_target)
     }
 }
 

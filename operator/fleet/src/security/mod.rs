@@ -27,7 +27,7 @@ use self::keyring::{Bundles, Keyring};
 use self::rollout::Progress;
 use self::users::Users;
 use crate::chain;
-use crate::home::{Home, Place, Placement, SECURED, Volume};
+use crate::home::{Home, HostState, Place, Placement, SECURED, Volume};
 
 /// The Secret that Active nodes mount: their certificate and key, the CA certificates, and the users with their password hashes.
 #[must_use]
@@ -272,6 +272,10 @@ impl<P: Placement> Placement for Secured<'_, P> {
 
     fn volume(&self, node: &str, tier: &str) -> Option<Volume> {
         self.inner.volume(node, tier)
+    }
+
+    fn host_state(&self, node: &str) -> HostState {
+        self.inner.host_state(node)
     }
 
     fn layer_host(&self, node: &str) -> Option<String> {

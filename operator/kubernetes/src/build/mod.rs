@@ -20,7 +20,7 @@ pub use place::{dns_names, place, qualified};
 pub use pod::{CONTAINER, NodePod, User, pod};
 pub use pruning::missing_annotations;
 pub use quota::QuotaExceeded;
-pub use services::{budget, services, with_redis, with_traffic_distribution};
+pub use services::{budget, closed_budget, services, with_redis, with_traffic_distribution};
 pub use surroundings::Surroundings;
 pub(crate) use volumes::volume_of;
 pub use volumes::{ClaimNames, Fate, claims, fate, shortfall};

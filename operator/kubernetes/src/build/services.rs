@@ -80,3 +80,18 @@ pub fn budget(owner: &Owner, protection: &Protection) -> PodDisruptionBudget {
         ..PodDisruptionBudget::default()
     }
 }
+
+/// Allows no eviction of these nodes. It selects them by name, so that another ready pod cannot open it.
+pub fn closed_budget(owner: &Owner, nodes: &[String]) -> PodDisruptionBudget {
+    let mut closed = budget(owner, &Protection { staying: nodes.len(), uncounted: Vec::new() });
+    let named = LabelSelectorRequirement {
+        key: NODE_LABEL.to_owned(),
+        operator: "In".to_owned(),
+        values: Some(nodes.to_vec()),
+    };
+    let spec = closed.spec.get_or_insert_default();
+    spec.selector.get_or_insert_default().match_expressions = Some(vec![named]);
+    // The disks of an unready pod hold replicas too.
+    spec.unhealthy_pod_eviction_policy = Some("IfHealthyBudget".to_owned());
+    closed
+}

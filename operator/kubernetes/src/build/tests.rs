@@ -299,3 +299,12 @@ fn a_pod_behind_a_load_balancer_keeps_serving_before_it_stops() {
     let own_hook = "{spec: {containers: [{name: node, lifecycle: {preStop: {exec: {command: [own]}}}}]}}";
     assert_eq!(delay_and_grace("{type: LoadBalancer}", own_hook), (None, 45));
 }
+
+#[test]
+fn a_closed_budget_needs_every_pod_that_it_selects() {
+    let spec = serde_json::json!(closed_budget(&owner(), &["main-0", "main-2"].map(str::to_owned)).spec);
+    let named = serde_json::json!([{"key": "thermocline.dev/node", "operator": "In", "values": ["main-0", "main-2"]}]);
+    assert_eq!(spec["selector"]["matchExpressions"], named);
+    assert_eq!(spec["minAvailable"], 2);
+    assert_eq!(spec["unhealthyPodEvictionPolicy"], "IfHealthyBudget");
+}

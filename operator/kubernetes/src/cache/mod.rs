@@ -1,7 +1,7 @@
 //! The objects that the operator acts on, as the API server last told them: one watch for each kind.
 //!
-//! Contract: what others own is never read. Pods, volumes and configurations are watched by their label, nodes of Kubernetes by
-//! their metadata alone, so that memory grows with what is ours.
+//! Contract: what others own is never read. Pods, volumes and configurations are watched by their label, and Kubernetes nodes are
+//! kept without their status, so that memory grows with what is ours.
 
 mod trim;
 mod watched;
@@ -63,8 +63,8 @@ pub struct Cache {
     /// Only that they are there.
     pub(crate) budgets: Watched<PartialObjectMeta<PodDisruptionBudget>>,
     pub(crate) network_policies: Watched<PartialObjectMeta<NetworkPolicy>>,
-    /// The machines; of them only their names and labels.
-    pub(crate) machines: Watched<PartialObjectMeta<Node>>,
+    /// The machines; of them only what [`trim::machine`] leaves.
+    pub(crate) machines: Watched<Node>,
     /// They say which volumes can grow.
     pub(crate) classes: Watched<StorageClass>,
     changes: Arc<Changes>,
@@ -120,7 +120,7 @@ impl Cache {
             services: follow!(PartialObjectMeta<Service>, ours.clone(), label),
             network_policies: follow!(PartialObjectMeta<NetworkPolicy>, ours.clone(), label),
             budgets: follow!(PartialObjectMeta<PodDisruptionBudget>, ours, label),
-            machines: Watched::follow(Api::all(client.clone()), all(), &changes, |_| None, |_| {}, &mut watches),
+            machines: Watched::follow(Api::all(client.clone()), all(), &changes, |_| None, trim::machine, &mut watches),
             classes: Watched::follow(Api::all(client.clone()), all(), &changes, |_| None, |_| {}, &mut watches),
             changes,
             _watches: watches,

@@ -1,10 +1,10 @@
 //! What is left out of objects before they are kept: nobody here reads it, and it is most of their memory.
 
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use kube::ResourceExt;
 use kube::api::ObjectMeta;
 
-use crate::names::CLUSTER_LABEL;
+use crate::names::{CLUSTER_LABEL, MAINTENANCE};
 
 /// Where `kubectl apply` keeps a copy of the whole object.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -32,6 +32,12 @@ pub(super) fn pod(pod: &mut Pod) {
         }
     }
     pod.spec = Some(PodSpec { node_name, ..PodSpec::default() });
+}
+
+/// Its status, and the annotations of others.
+pub(super) fn machine(machine: &mut Node) {
+    machine.status = None;
+    machine.metadata.annotations = machine.annotations_mut().remove_entry(MAINTENANCE).map(|ours| [ours].into());
 }
 
 /// The volumes of a kept pod that are claims: the name of each, and that of its claim.

@@ -3,6 +3,7 @@
 mod auxiliary;
 mod error;
 mod growth;
+mod hosts;
 mod layers;
 mod network;
 mod objects;
@@ -73,6 +74,7 @@ pub struct KubernetesHome {
     /// Volumes that were not given more, and when that was.
     refused_to_grow: Mutex<BTreeMap<String, Instant>>,
     sightings: Sightings,
+    affinities: Mutex<hosts::Affinities>,
     secrets: secrets::RecentSecrets,
     network: Mutex<network::NetworkState>,
     /// As last applied to the client Service.
@@ -90,6 +92,7 @@ impl KubernetesHome {
             settings,
             refused_to_grow: Mutex::default(),
             sightings: Sightings::default(),
+            affinities: Mutex::default(),
             secrets: secrets::RecentSecrets::default(),
             network: Mutex::default(),
             published_distribution: Mutex::default(),
@@ -428,15 +431,11 @@ impl Home for KubernetesHome {
     }
 
     async fn protect(&self, protection: &Protection) -> Result<(), HomeError> {
-        // One without an owner would outlive the cluster.
-        if self.object_id().is_none() {
-            return Ok(());
-        }
-        let budget = build::budget(&self.owner(), protection);
-        self.may_make(&budget).await?;
-        let written = self.put(&budget).await?;
-        self.cache.budgets.catch_up(&written.metadata.into_response_partial()).await;
-        Ok(())
+        self.apply_budget(&build::budget(&self.owner(), protection)).await
+    }
+
+    async fn forbid_eviction(&self, nodes: &[String]) -> Result<(), HomeError> {
+        self.apply_budget(&build::closed_budget(&self.owner(), nodes)).await
     }
 
     fn concerns(&self) -> Vec<String> {

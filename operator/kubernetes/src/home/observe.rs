@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{ContainerStatus, Node, PersistentVolumeClaim, Pod};
 use kube::{Api, ResourceExt};
 use thermocline_fleet::chain;
 use thermocline_fleet::home::{Ended, Hindrance, Observed, Presence};
@@ -68,13 +68,9 @@ impl KubernetesHome {
 
     /// A volume of a pod that waits for a machine, where no machine is there that can have it.
     async fn stranded(&self, pod: &Pod) -> Result<Option<String>, HomeError> {
-        let volumes: Api<PersistentVolume> = Api::all(self.client.clone());
         for claim in self.claims_of(&pod.name_any()) {
-            let Some(name) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) else { continue };
-            let volume = volumes.get_opt(name).await.map_err(failed("read PersistentVolume", name))?;
-            let affinity = volume.and_then(|volume| volume.spec?.node_affinity?.required);
             // One of a whole zone follows its pod to the next machine there.
-            let Some(affinity) = affinity.filter(affinity::names_machines) else { continue };
+            let Some(affinity) = self.host_affinity(&claim) else { continue };
             let machines = self.cache.machines.all();
             let near = machines.iter().filter(|machine| affinity::holds(&affinity, &machine.metadata));
             let mut one_answers = false;

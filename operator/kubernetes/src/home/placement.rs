@@ -1,7 +1,7 @@
 //! The addresses of a cluster's nodes on Kubernetes.
 
 use thermocline_crds::v1alpha1::{ValidatedPool, ValidatedTier};
-use thermocline_fleet::home::{Place, Placement, Volume};
+use thermocline_fleet::home::{HostState, Place, Placement, Volume};
 
 use super::KubernetesHome;
 use crate::build::{self, Surroundings};
@@ -19,6 +19,10 @@ impl Placement for KubernetesHome {
 
     fn volume(&self, node: &str, tier: &str) -> Option<Volume> {
         self.tier_volume(node, tier)
+    }
+
+    fn host_state(&self, node: &str) -> HostState {
+        self.host_state_of(node)
     }
 
     fn layer_host(&self, node: &str) -> Option<String> {
