@@ -89,7 +89,8 @@ pub enum OnHostDrain {
 #[non_exhaustive]
 pub struct SpreadExtensions {
     /// While fewer Kubernetes nodes than this are eligible, a pod stays Pending instead of sharing one, so that an autoscaler
-    /// adds a host. It sets `minDomains`, and applies only with `machines: Required`.
+    /// adds a host. It sets `minDomains`, and applies only with `machines: Required`. If it is set, restarted pods with network
+    /// volumes wait for an even spread too. Otherwise they only prefer one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1024))]
     pub min_machines: Option<i32>,

@@ -68,8 +68,12 @@ pub struct NodePod<'a> {
     pub root_tier: &'a str,
     /// Tiers that were taken from its pool and that it has not let go of yet: it looks into them once more to see that they are empty.
     pub let_go: Vec<String>,
-    /// Whether its volumes are in a machine already: it can only go there.
+    /// Whether it has volumes already, which decide its zone.
     pub is_settled: bool,
+    /// Whether they decide its machine too.
+    pub is_host_bound: bool,
+    /// While there are fewer machines, it shares none.
+    pub min_machines: Option<i32>,
     /// Where it may go otherwise.
     pub spread: Spread,
     /// The node whose place it takes.
@@ -87,7 +91,10 @@ pub struct NodePod<'a> {
 /// The pod that runs a node.
 pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
     // One that is tied to its volumes must not wait for a better place.
-    let anywhere = |evenly: Evenly| made_of.is_settled || evenly == Evenly::Preferred;
+    let any_zone = made_of.is_settled || made_of.spread.zones == Evenly::Preferred;
+    let keeps_apart = !made_of.is_host_bound && made_of.spread.machines == Evenly::Required;
+    // The free machines may all be in other zones, so a node with data waits for one only on request.
+    let any_machine = !keeps_apart || (made_of.is_settled && made_of.min_machines.is_none());
     let mut metadata = owner.metadata(run.name.clone(), Some(&run.name));
     metadata.annotations = Some([(FINGERPRINT.to_owned(), run.fingerprint.clone())].into());
     let pool = BTreeMap::from([(POOL_LABEL.to_owned(), pool_of(&run.name).unwrap_or_default().to_owned())]);
@@ -114,10 +121,10 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
             seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".to_owned(), ..SeccompProfile::default() }),
             ..PodSecurityContext::default()
         }),
-        affinity: (!anywhere(made_of.spread.machines)).then(|| affinity(owner, pool, made_of.replaces.as_deref())),
+        affinity: keeps_apart.then(|| affinity(owner, pool, made_of.replaces.as_deref())),
         topology_spread_constraints: Some(vec![
-            spread(owner, "topology.kubernetes.io/zone", anywhere(made_of.spread.zones)),
-            spread(owner, MACHINE_LABEL, anywhere(made_of.spread.machines)),
+            spread(owner, "topology.kubernetes.io/zone", any_zone),
+            spread(owner, MACHINE_LABEL, any_machine),
         ]),
         ..PodSpec::default()
     };
@@ -130,6 +137,12 @@ pub fn pod(owner: &Owner, run: &NodeRun, made_of: &NodePod<'_>) -> Pod {
         None => built,
         Some(template) => overlaid(&built, template),
     });
+    // After the template, which may relax the constraint: the API server rejects `minDomains` then.
+    for constraint in pod.spec.iter_mut().flat_map(|spec| spec.topology_spread_constraints.iter_mut().flatten()) {
+        if constraint.topology_key == MACHINE_LABEL && constraint.when_unsatisfiable == "DoNotSchedule" {
+            constraint.min_domains = constraint.min_domains.or(made_of.min_machines);
+        }
+    }
     let annotations = pod.metadata.annotations.get_or_insert_default();
     annotations.entry(DEFAULT_CONTAINER.to_owned()).or_insert_with(|| CONTAINER.to_owned());
     if let (Some(spec), Some(service)) = (&mut pod.spec, &made_of.external_service)

@@ -308,3 +308,19 @@ fn a_closed_budget_needs_every_pod_that_it_selects() {
     assert_eq!(spec["minAvailable"], 2);
     assert_eq!(spec["unhealthyPodEvictionPolicy"], "IfHealthyBudget");
 }
+
+#[test]
+fn a_restarted_pod_waits_for_a_machine_only_with_network_volumes_and_a_minimum() {
+    for (is_host_bound, min_machines, expected) in [
+        (false, Some(3), ("DoNotSchedule", Some(3))),
+        (false, None, ("ScheduleAnyway", None)),
+        (true, Some(3), ("ScheduleAnyway", None)),
+    ] {
+        let made_of = NodePod { is_settled: true, is_host_bound, min_machines, ..NodePod::default() };
+        let spec = pod(&owner(), &run_of(node(), "an-image"), &made_of).spec.unwrap();
+        assert_eq!(spec.affinity.is_none(), is_host_bound);
+        let constraints = spec.topology_spread_constraints.unwrap();
+        let found: Vec<_> = constraints.iter().map(|one| (one.when_unsatisfiable.as_str(), one.min_domains)).collect();
+        assert_eq!(found, [("ScheduleAnyway", None), expected]);
+    }
+}

@@ -16,13 +16,16 @@ impl KubernetesHome {
     pub(super) fn pod_of(&self, run: &NodeRun, user: User) -> Pod {
         let Surroundings { image, template } = Surroundings::read(run.surroundings());
         let cluster = self.cache.clusters.get(&self.namespace, &self.cluster);
+        let is_settled = self.claims_of(&run.name).iter().any(|claim| observe::is_bound(claim));
         let made_of = NodePod {
             image: &image,
             root_tier: &self.root_tier(run),
             let_go: self.tiers_to_let_go(run),
-            is_settled: self.claims_of(&run.name).iter().any(|claim| observe::is_bound(claim)),
+            is_settled,
+            is_host_bound: self.may_be_host_bound(&run.name),
+            min_machines: self.min_machines(&run.name, is_settled),
             spread: self.pool_of(&run.name).map(|pool| pool.spread).unwrap_or_default(),
-            replaces: self.leaving().filter(|_| run.layer().is_active()),
+            replaces: self.leaving().filter(|_| !is_settled && run.layer().is_active()),
             claims: self.claim_names(&run.name),
             user,
             external_service: cluster.and_then(|cluster| cluster.extensions().external_service),
