@@ -27,6 +27,7 @@ stores:
   - {apiGroups: ["networking.k8s.io"], resources: [networkpolicies], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: ["policy"], resources: [poddisruptionbudgets], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: ["events.k8s.io"], resources: [events], verbs: [create, patch]}
+  - {apiGroups: [""], resources: [events], verbs: [list]}
 machines:
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [persistentvolumes], verbs: [get]}

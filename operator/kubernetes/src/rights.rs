@@ -39,6 +39,8 @@ pub fn rights() -> String {
         rule::<NetworkPolicy>("", OWN),
         rule::<PodDisruptionBudget>("", OWN),
         rule::<Event>("", "create, patch"),
+        // The kubelet's, about failed mounts.
+        rule::<k8s_openapi::api::core::v1::Event>("", "list"),
     ];
     let machines = [
         rule::<Node>("", FOLLOW),

@@ -5,6 +5,7 @@ mod error;
 mod growth;
 mod hosts;
 mod layers;
+mod mounts;
 mod network;
 mod objects;
 mod observe;
@@ -74,6 +75,7 @@ pub struct KubernetesHome {
     /// Volumes that were not given more, and when that was.
     refused_to_grow: Mutex<BTreeMap<String, Instant>>,
     sightings: Sightings,
+    mounts: Mutex<mounts::Checks>,
     affinities: Mutex<hosts::Affinities>,
     secrets: secrets::RecentSecrets,
     network: Mutex<network::NetworkState>,
@@ -92,6 +94,7 @@ impl KubernetesHome {
             settings,
             refused_to_grow: Mutex::default(),
             sightings: Sightings::default(),
+            mounts: Mutex::default(),
             affinities: Mutex::default(),
             secrets: secrets::RecentSecrets::default(),
             network: Mutex::default(),

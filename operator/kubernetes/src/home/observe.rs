@@ -46,7 +46,7 @@ impl KubernetesHome {
         all
     }
 
-    /// Whether the machine of a pod, or every one that could have its volumes, does not answer.
+    /// Whether the machine of a pod, or every one that could have its volumes, does not answer or cannot mount them.
     async fn away(&self, pod: &Pod, since: Duration) -> Result<Option<Hindrance>, HomeError> {
         let machine = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
         let reason = match machine {
@@ -54,7 +54,7 @@ impl KubernetesHome {
             Some(machine) if is_overdue(pod, since) && !self.answers(&machine).await? => {
                 format!("Kubernetes node {machine} is unavailable")
             }
-            Some(_) => return Ok(None),
+            Some(_) => return self.failed_mount(pod).await,
             None => {
                 let stranded = self.stranded(pod).await?;
                 if self.sightings.stranded_for(pod, stranded.is_some()) < STRANDED_AFTER {
@@ -160,7 +160,7 @@ fn hindered(pod: &Pod) -> Option<Hindrance> {
 }
 
 /// Init containers first: they block the others.
-fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status
         .iter()
         .flat_map(|status| status.init_container_statuses.iter().chain(&status.container_statuses).flatten())
