@@ -10,6 +10,8 @@
 //! - [`define`]: the definitions of our kinds, never older ones than are there.
 
 mod affinity;
+#[cfg(test)]
+mod argocd_test;
 mod build;
 mod cache;
 mod clusters;
