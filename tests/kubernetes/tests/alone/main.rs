@@ -4,6 +4,7 @@
 
 mod changes;
 mod chart;
+mod hosts;
 #[path = "../core/load.rs"]
 mod load;
 mod machines;
