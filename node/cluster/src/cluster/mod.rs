@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use thermocline_engine::log::{LogError, LogOptions, LogStore, StorageFailure};
 use thermocline_engine::{Clock, Engine, KeyRange};
 use thermocline_node_config::MemoryBudget;
@@ -132,6 +133,22 @@ pub struct Cluster {
     pub(crate) seeds: Vec<String>,
 }
 
+/// Boxed and never inlined: an `async fn` would compile openraft and the host's tasks again in every crate that awaits it.
+#[inline(never)]
+fn open_host(
+    place: HostPlace<Engine>,
+    wire: Wire,
+    rates: Arc<SendRates>,
+    log_room: u64,
+) -> BoxFuture<'static, Result<Arc<NodeHost>, HostError>> {
+    Box::pin(async move {
+        let host = Host::open(place, wire.clone()).await?;
+        host.limit_logs(log_room);
+        host.drive(Arc::new(wire), rates);
+        Ok(host)
+    })
+}
+
 impl Cluster {
     /// Opens the replicas of a node; `me` is how others reach it, its number aside.
     ///
@@ -201,9 +218,7 @@ impl Cluster {
             clock: Arc::new(move || wall.time().earliest_ms),
             steady: Arc::new(move || clock.monotonic()),
         };
-        let host = Host::open(place, wire.clone()).await?;
-        host.limit_logs(log_room);
-        host.drive(Arc::new(wire.clone()), rates);
+        let host = open_host(place, wire.clone(), rates, log_room).await?;
         let directory = Directory::new(Arc::clone(&book), lines.clone());
         let router = Arc::new(Router::new(Arc::clone(&host), Arc::clone(&book), directory.clone()));
         Ok(Arc::new(Self {

@@ -33,6 +33,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use thermocline_engine::{EngineError, KeyRange, chain};
 use tokio::sync::mpsc;
@@ -144,6 +145,8 @@ pub enum HostError {
 pub struct Host<S: ShardStore, C: Consensus<S>> {
     place: HostPlace<S>,
     consensus: C,
+    /// A pointer, so that only the crate that opens the host compiles openraft. A direct call compiles it in every caller's crate.
+    start_replica: fn(&C, ReplicaPlace<S>) -> Starting<'_, C::Replica>,
     fitness: Fitness,
     news: NewsSender,
     fenced: OnceLock<ReplicaId>,
@@ -158,6 +161,12 @@ pub struct Host<S: ShardStore, C: Consensus<S>> {
     upkeep: Upkeep,
     evaluator: Arc<OnceLock<Evaluator>>,
     rounds: proposer::Rounds,
+}
+
+type Starting<'a, R> = BoxFuture<'a, Result<R, StartError>>;
+
+fn start_replica<S: ShardStore, C: Consensus<S>>(consensus: &C, place: ReplicaPlace<S>) -> Starting<'_, C::Replica> {
+    Box::pin(consensus.start_replica(place))
 }
 
 /// The replicas that know their range, sorted by its first key. Of two replicas of a shard, it has the one with data.
@@ -203,6 +212,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
         let host = Arc::new(Self {
             place,
             consensus,
+            start_replica: start_replica::<S, C>,
             fitness,
             news,
             fenced,
@@ -430,7 +440,7 @@ impl<S: ShardStore, C: Consensus<S>> Host<S, C> {
             _ => std::fs::create_dir_all(&staging),
         };
         let started = match cleared {
-            Ok(()) => self.consensus.start_replica(place).await.map_err(|error| chain(&error)),
+            Ok(()) => (self.start_replica)(&self.consensus, place).await.map_err(|error| chain(&error)),
             Err(error) => Err(format!("cannot create its staging directory: {error}")),
         };
         let mut residents = self.residents.write();
