@@ -81,7 +81,7 @@ impl Run<'_> {
     /// The backup of an earlier attempt of this request.
     async fn existing(&self) -> Result<Option<Summary>> {
         let (name, location) = (&self.request.name, &self.repository.store.location);
-        match self.repository.manifest_root(name).await {
+        match self.repository.manifest(name).await {
             Ok(manifest) if manifest.summary.id == self.request.id => Ok(Some(manifest.summary)),
             Ok(_) => Err(Error::Refused(format!("{location} already has a backup {name}; choose another name"))),
             Err(Error::NoBackup(_)) => Ok(None),

@@ -14,9 +14,10 @@ use crate::format::{OBJECTS, ObjectRef};
 use crate::lock::{Lock, Mode};
 use crate::manifest::PageRef;
 use crate::ranges;
-use crate::repository::{PAGE_LISTS_AT_ONCE, Repository};
+use crate::repository::Repository;
 use crate::sorter::{Sorted, Sorter};
 
+const PAGE_LISTS_AT_ONCE: usize = 32;
 /// A directory with more unused objects is listed again.
 const UNUSED_PER_LISTING: usize = 100_000;
 /// The leading digits of an object's name that mark it. A collision only keeps an unused object.
@@ -48,7 +49,7 @@ impl Repository {
     /// Both sorters are empty. `pages` removes duplicates, so that a page of several backups is read once.
     pub(crate) async fn mark(&self, mut live: Sorter, mut pages: Sorter) -> Result<Sorted> {
         for backup in self.list().await?.intact()? {
-            let manifest = match self.manifest_root(&backup.name).await {
+            let manifest = match self.manifest(&backup.name).await {
                 Err(Error::NoBackup(_)) => continue,
                 manifest => manifest?,
             };

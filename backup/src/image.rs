@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use futures::{StreamExt, TryFutureExt, TryStreamExt};
 
 use crate::error::Result;
 use crate::format::{ChunkRef, Page, TOMBSTONE, hex, unhex};
@@ -20,6 +20,15 @@ use crate::{chunk, format};
 const SAMPLE_BYTES: u64 = 1 << 20;
 /// Of a larger index, only the manifest is sampled.
 const MAX_SAMPLED_PAGES: usize = 2048;
+
+type Pages = BoxStream<'static, Result<PageRef>>;
+
+/// A page or a page list in the manifest.
+struct Part<'a> {
+    last_key: &'a str,
+    records: u64,
+    pages: usize,
+}
 
 pub(crate) struct Image {
     pub manifest: Manifest,
@@ -55,10 +64,12 @@ impl Image {
     pub(crate) fn shared_records(&self, range: Range<Bytes>, readers: u64) -> Batches {
         // Decoding takes a second copy.
         let window = self.repository.window_bytes() / 2 / readers;
-        let mut records = self.download(&self.snapshot_pages(&range), range.clone(), window);
+        let mut records = self.download(self.snapshot_pages(&range), range.clone(), window);
         if let Some(overlay) = &self.manifest.overlay {
-            let (base, changes) = (records, self.download(&overlay.changes, range.clone(), window / 2));
-            let deleted = range_set(self.download(&overlay.deleted_ranges, ranges::all(), window));
+            let (base, changes) =
+                (records, self.download(covering(&overlay.changes, &range), range.clone(), window / 2));
+            let deleted =
+                range_set(self.download(covering(&overlay.deleted_ranges, &ranges::all()), ranges::all(), window));
             let applied = deleted.map_ok(move |deleted| merge::apply(base, Arc::new(deleted), changes));
             records = applied.try_flatten_stream().boxed();
         }
@@ -71,17 +82,15 @@ impl Image {
         snapshots.chain(cut).fold(self.changes.highest_position, u64::max)
     }
 
-    /// The heat digest of each of the source's shards.
-    pub(crate) async fn heat(&self) -> Result<Vec<(Range<Bytes>, Bytes)>> {
-        let (mut jobs, mut start) = (Vec::new(), Bytes::new());
-        for shard in &self.manifest.shards {
-            let (repository, object, end) = (self.repository.clone(), shard.heat.clone(), unhex(&shard.end_key));
-            let range = std::mem::replace(&mut start, end.clone())..end;
-            let job = async move { repository.read::<Bytes>(&object).await.map(|heat| (range, heat)) };
-            jobs.push(Ok((shard.heat.size, job.boxed())));
-        }
-        let digests = windowed(stream::iter(jobs));
-        digests.try_collect().await
+    pub(crate) async fn verify_heat(&self) -> Result<()> {
+        let objects: Vec<_> = self.manifest.shards.iter().map(|shard| shard.heat.clone()).collect();
+        let repository = self.repository.clone();
+        let mut reads = windowed(stream::iter(objects).map(move |object| {
+            let repository = repository.clone();
+            Ok((object.size, async move { repository.read::<Bytes>(&object).await }))
+        }));
+        while reads.try_next().await?.is_some() {}
+        Ok(())
     }
 
     /// The end and the heat digest of the source's shard with this key.
@@ -94,12 +103,13 @@ impl Image {
 
     /// Ascending keys, with an estimate of the bytes near each.
     pub(crate) async fn sizes(&self) -> Result<Vec<(Bytes, u64)>> {
-        let pages = self.pages().count();
+        let pages: usize = self.parts().map(|part| part.pages).sum();
         if pages > MAX_SAMPLED_PAGES {
             // Pages have about the same size.
             let step = pages / MAX_SAMPLED_PAGES;
             let bytes = self.manifest.summary.bytes / pages.div_ceil(step) as u64;
-            return Ok(self.pages().step_by(step).map(|page| (unhex(&page.last_key), bytes)).collect());
+            let keys = self.parts().flat_map(|part| std::iter::repeat_n(part.last_key, part.pages));
+            return Ok(keys.step_by(step).map(|key| (unhex(key), bytes)).collect());
         }
         let samples = self.samples(ranges::all()).await?;
         Ok(samples.into_iter().map(|sample| (sample.last_key, sample.bytes)).collect())
@@ -108,12 +118,14 @@ impl Image {
     /// Estimates the distribution of the data from the index, in ascending order. It errs upwards: overwritten and individually
     /// deleted records still count. A chunk that ends beyond the range is left out.
     pub(crate) async fn samples(&self, range: Range<Bytes>) -> Result<Vec<Sample>> {
-        let mut samples = self.sample_index(&self.snapshot_pages(&range), &range).await?;
+        let mut samples = self.sample_index(self.snapshot_pages(&range), &range).await?;
         if let Some(overlay) = &self.manifest.overlay {
             let window = self.repository.window_bytes();
-            let deleted = range_set(self.download(&overlay.deleted_ranges, ranges::all(), window)).await?;
+            let deleted =
+                range_set(self.download(covering(&overlay.deleted_ranges, &ranges::all()), ranges::all(), window))
+                    .await?;
             samples.retain(|sample| !deleted.contains(&sample.last_key));
-            samples.extend(self.sample_index(&overlay.changes, &range).await?);
+            samples.extend(self.sample_index(covering(&overlay.changes, &range), &range).await?);
         }
         samples.retain(|sample| range.contains(&sample.last_key) && !self.changes.deleted.contains(&sample.last_key));
         let (mut entries, mut sample) = (self.changes.entries(range), Sample::default());
@@ -132,34 +144,44 @@ impl Image {
         Ok(samples)
     }
 
-    /// The first key after so many index pages of the snapshots.
+    /// The first key after so many index pages of the snapshots. A page list counts as one.
     pub(crate) fn key_after_pages(&self, pages: u64) -> Bytes {
-        let last = self.pages().take(pages as usize).last();
+        let last = self.parts().take(pages as usize).last();
         last.map_or_else(Bytes::new, |page| unhex(&format!("{}00", page.last_key)))
     }
 
     /// The number of index pages that have only earlier keys.
     pub(crate) fn pages_before(&self, key: &[u8]) -> u64 {
         let key = hex(key);
-        self.pages().take_while(|page| page.last_key < key).count() as u64
+        self.parts().take_while(|page| page.last_key < key.as_str()).count() as u64
     }
 
     /// The records of the index pages that end among `keys`.
     pub(crate) fn estimate_records(&self, keys: &RangeSet) -> u64 {
-        self.pages().filter(|page| keys.contains(&unhex(&page.last_key))).map(|page| page.records).sum()
+        self.parts().filter(|page| keys.contains(&unhex(page.last_key))).map(|page| page.records).sum()
     }
 
-    fn pages(&self) -> impl Iterator<Item = &PageRef> {
-        self.manifest.shards.iter().flat_map(|shard| &shard.pages)
+    fn parts(&self) -> impl Iterator<Item = Part<'_>> {
+        self.manifest.shards.iter().flat_map(|shard| {
+            let pages =
+                shard.pages.iter().map(|page| Part { last_key: &page.last_key, records: page.records, pages: 1 });
+            let list = shard.page_list.as_ref();
+            pages.chain(list.map(|list| Part { last_key: &list.last_key, records: list.records, pages: list.pages }))
+        })
     }
 
-    /// The pages that can have a key in `range`, and the first one of each later shard.
-    fn snapshot_pages(&self, range: &Range<Bytes>) -> Vec<PageRef> {
-        let shards = self.manifest.shards.iter();
-        shards.flat_map(|shard| ranges::covering(&shard.pages, range, |page| unhex(&page.last_key))).cloned().collect()
+    /// The pages that can have a key in `range`. One page list is in memory at a time.
+    fn snapshot_pages(&self, range: &Range<Bytes>) -> Pages {
+        let shards = ranges::covering(&self.manifest.shards, range, |shard| unhex(&shard.end_key)).to_vec();
+        let (repository, range) = (self.repository.clone(), range.clone());
+        let lists = stream::iter(shards).then(move |shard| {
+            let (repository, range) = (repository.clone(), range.clone());
+            async move { repository.pages_of(&shard).await.map(|pages| covering(&pages, &range)) }
+        });
+        lists.try_flatten().boxed()
     }
 
-    async fn sample_index(&self, pages: &[PageRef], range: &Range<Bytes>) -> Result<Vec<Sample>> {
+    async fn sample_index(&self, pages: Pages, range: &Range<Bytes>) -> Result<Vec<Sample>> {
         let (mut chunks, mut samples) = (self.chunks(pages, range.clone()), Vec::new());
         while let Some(ChunkRef { last_key, bytes, ranks, .. }) = chunks.try_next().await? {
             samples.push(Sample { last_key: last_key.into(), bytes, records: ranks.len() as u64 });
@@ -168,13 +190,12 @@ impl Image {
     }
 
     /// The index entries for a range. The sizes that an older index lacks are estimated.
-    fn chunks(&self, pages: &[PageRef], range: Range<Bytes>) -> BoxStream<'static, Result<ChunkRef>> {
+    fn chunks(&self, pages: Pages, range: Range<Bytes>) -> BoxStream<'static, Result<ChunkRef>> {
         let record_bytes = self.manifest.summary.bytes / self.manifest.summary.records.max(1);
-        let pages = ranges::covering(pages, &range, |page| unhex(&page.last_key)).to_vec();
         let repository = self.repository.clone();
-        let jobs = stream::iter(pages).map(move |page| {
+        let jobs = pages.map_ok(move |page| {
             let repository = repository.clone();
-            Ok((format::page_weight(page.records), async move { repository.read::<Page>(&page.object).await }))
+            (format::page_weight(page.records), async move { repository.read::<Page>(&page.object).await })
         });
         let entries = windowed_by(format::PAGE_WINDOW_BYTES, jobs).map_ok(move |page: Page| {
             let mut chunks = ranges::covering(&page.chunks, &range, |chunk| chunk.last_key.clone().into()).to_vec();
@@ -186,7 +207,7 @@ impl Image {
         entries.try_flatten().boxed()
     }
 
-    fn download(&self, pages: &[PageRef], range: Range<Bytes>, window_bytes: u64) -> Batches {
+    fn download(&self, pages: Pages, range: Range<Bytes>, window_bytes: u64) -> Batches {
         let repository = self.repository.clone();
         let jobs = self.chunks(pages, range.clone()).map_ok(move |entry| {
             let repository = repository.clone();
@@ -195,6 +216,11 @@ impl Image {
         });
         merge::within(windowed_by(window_bytes, jobs), range)
     }
+}
+
+fn covering(pages: &[PageRef], range: &Range<Bytes>) -> Pages {
+    let pages = ranges::covering(pages, range, |page| unhex(&page.last_key)).to_vec();
+    stream::iter(pages).map(Ok).boxed()
 }
 
 async fn range_set(mut batches: Batches) -> Result<RangeSet> {

@@ -142,7 +142,7 @@ pub(crate) struct Overlay {
 }
 
 /// A key range from one snapshot.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Shard {
     /// In hex, exclusive.
@@ -189,8 +189,12 @@ pub(crate) struct PageList {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct PageListRef {
     pub object: ObjectRef,
+    /// In hex.
+    pub last_key: String,
+    pub pages: usize,
     pub records: u64,
 }
 

@@ -24,7 +24,6 @@ use crate::{chunk, pin};
 
 pub(crate) const MAX_MANIFEST_BYTES: u64 = 64 << 20;
 const MANIFEST_WINDOW_BYTES: u64 = 8 << 20;
-pub(crate) const PAGE_LISTS_AT_ONCE: usize = 32;
 /// Each has a thread, and several copies of its chunk.
 const WORKERS: usize = 3;
 const MIN_WINDOW_BYTES: u64 = 3 << 20;
@@ -101,16 +100,14 @@ impl Repository {
         Ok(listing)
     }
 
-    /// The root of each manifest. Skips those that are deleted meanwhile, and continues after an error.
+    /// Skips those that are deleted meanwhile, and continues after an error.
     pub(crate) async fn manifests(&self) -> Result<BoxStream<'static, Result<Manifest>>> {
         let mut jobs = Vec::new();
         for object in self.store.list(MANIFESTS).await?.objects {
             let name =
                 object.location.filename().and_then(|file| file.strip_suffix(".json")?.parse::<BackupName>().ok());
             let repository = self.clone();
-            jobs.extend(
-                name.map(|name| Ok((object.size, async move { repository.manifest_root(&name).await }.boxed()))),
-            );
+            jobs.extend(name.map(|name| Ok((object.size, async move { repository.manifest(&name).await }.boxed()))));
         }
         let manifests = windowed_by(MANIFEST_WINDOW_BYTES, stream::iter(jobs));
         Ok(manifests.filter(|manifest| std::future::ready(!matches!(manifest, Err(Error::NoBackup(_))))).boxed())
@@ -130,18 +127,6 @@ impl Repository {
         Error::NoBackup(format!("there is no complete backup {name}: {} is missing", self.store.url(&name.path())))
     }
 
-    /// With the pages of every shard.
-    pub(crate) async fn manifest(&self, name: &BackupName) -> Result<Manifest> {
-        let mut manifest = self.manifest_root(name).await?;
-        for shards in manifest.shards.chunks_mut(PAGE_LISTS_AT_ONCE) {
-            let lists = self.pages_of_each(shards).await?;
-            for (shard, pages) in shards.iter_mut().zip(lists) {
-                (shard.pages, shard.page_list) = (pages, None);
-            }
-        }
-        Ok(manifest)
-    }
-
     pub(crate) async fn pages_of(&self, shard: &Shard) -> Result<Vec<PageRef>> {
         match &shard.page_list {
             Some(list) => Ok(self.read::<PageList>(&list.object).await?.pages),
@@ -154,8 +139,7 @@ impl Repository {
         try_join_all(reads).await
     }
 
-    /// Reads no page list.
-    pub(crate) async fn manifest_root(&self, name: &BackupName) -> Result<Manifest> {
+    pub(crate) async fn manifest(&self, name: &BackupName) -> Result<Manifest> {
         let bytes = match self.store.get(&name.path(), MAX_MANIFEST_BYTES).await {
             Err(Error::Missing(_)) => return Err(self.no_backup(name)),
             bytes => bytes?,

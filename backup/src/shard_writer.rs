@@ -113,6 +113,7 @@ impl ShardWriter {
 
     /// Gives a shard its pages: inline while the backup is small, because earlier releases read only those.
     pub(crate) async fn attach(&self, shard: Shard, pages: Vec<PageRef>) -> Result<Shard> {
+        let Some(last_key) = pages.last().map(|page| page.last_key.clone()) else { return Ok(shard) };
         let list = PageList { pages };
         let size = list.encoded_len();
         // An oversized object could not be read. The margin is for what compression may add.
@@ -122,7 +123,7 @@ impl ShardWriter {
         }
         let records: u64 = list.pages.iter().map(|page| page.records).sum();
         let object = Box::pin(self.store_metadata(seal(&list))).await?;
-        Ok(Shard { page_list: Some(PageListRef { object, records }), ..shard })
+        Ok(Shard { page_list: Some(PageListRef { object, last_key, pages: list.pages.len(), records }), ..shard })
     }
 
     /// `None` if nothing has changed.

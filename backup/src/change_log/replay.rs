@@ -98,7 +98,7 @@ impl Repository {
     }
 
     async fn verify_chain(&self, log: &str, base: &BackupName, end: Point) -> Result<u64> {
-        let (mut time, mut cursor) = cut_of(&self.manifest_root(base).await?)?;
+        let (mut time, mut cursor) = cut_of(&self.manifest(base).await?)?;
         let names = self.segments(log, time, end).await?;
         let count = names.len() as u64;
         let mut segments = self.read_segments(log, names);

@@ -213,7 +213,7 @@ impl<'a> Run<'a> {
                 state.log.as_ref()?.bases.range(state.bases_from..).next_back().map(|(_, name)| name.clone())
             });
             if let Some(name) = newest {
-                let (time, positions) = cut_of(&self.repository.manifest_root(&name).await?)?;
+                let (time, positions) = cut_of(&self.repository.manifest(&name).await?)?;
                 let head = Point { chain: time, run: time, time };
                 return Ok(Writer::new(self.repository, self.log.clone(), head, positions));
             }

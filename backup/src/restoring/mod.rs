@@ -95,7 +95,7 @@ fn destination(state: &RestoreState) -> RestoredKeys {
 /// If an object is missing or damaged, or the repository fails for too long.
 pub async fn verify(repository: &Repository, name: Option<BackupName>) -> Result<Summary> {
     let image = Image::new(repository, repository.select(name).await?);
-    image.heat().await?;
+    image.verify_heat().await?;
     let (mut batches, mut records, mut bytes) = (image.records(ranges::all()), 0, 0);
     while let Some(batch) = batches.try_next().await? {
         records += batch.len() as u64;

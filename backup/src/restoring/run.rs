@@ -57,7 +57,7 @@ impl RestorePlan<'_> {
         let mut state = self.state.clone();
         if self.options.replace {
             // The confirmation may have outlasted the pin.
-            self.repository.manifest_root(&self.summary.name).await?;
+            self.repository.manifest(&self.summary.name).await?;
             state.generation = self.target.describe().await?.fencing_token;
             self.target.clear(&state).await?;
         }

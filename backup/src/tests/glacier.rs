@@ -66,7 +66,7 @@ async fn a_backup_depends_on_no_archived_object() {
                 let mut data = records(20, 0);
                 data.extend([record(2, seed)]);
                 let image = Image::new(&repository, write(&repository, 1, previous, &data).await);
-                image.heat().await.unwrap();
+                image.verify_heat().await.unwrap();
                 let found = image.records(ranges::all()).try_concat().await.unwrap();
                 assert!(found.iter().eq(data.values()), "{archived_from_bytes}, {seeds:?}");
                 previous = image.manifest.shards;

@@ -70,14 +70,18 @@ async fn a_page_list_serves_restores_patches_and_garbage_collection() {
     assert_newest_is(&repository, &data).await;
 
     data.extend([record(2, 1)]);
-    let next = write(&repository, 2, repository.manifest_root(&name).await.unwrap().shards, &data).await;
+    let next = write(&repository, 2, repository.manifest(&name).await.unwrap().shards, &data).await;
     let page: Page = repository.read(&next.shards[0].pages[0].object).await.unwrap();
     assert!(page.chunks[0].patch.is_some());
 
     fs::remove_file(directory.path().join(&list)).unwrap();
+    // The checkpoints of a restore need no page list.
+    let image = Image::new(&repository, repository.manifest(&name).await.unwrap());
+    assert_eq!((image.pages_before(b"key00000100"), image.pages_before(b"z")), (0, 1));
+    assert_eq!(image.key_after_pages(1), "key00000198\0");
     assert!(verify(&repository, None).await.unwrap_err().to_string().contains(&list));
     assert!(repository.collect_garbage("test").await.unwrap_err().to_string().contains(&list));
-    let next = write(&repository, 3, repository.manifest_root(&name).await.unwrap().shards, &data).await;
+    let next = write(&repository, 3, repository.manifest(&name).await.unwrap().shards, &data).await;
     assert_eq!(next.shards[0].records(), 100);
 }
 
