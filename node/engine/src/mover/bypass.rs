@@ -21,7 +21,7 @@ use crate::tier::{Backlog, SLOWEST_LEVEL0_FILES};
 const BACKLOG_LIMIT: Backlog = Backlog { level0_files: SLOWEST_LEVEL0_FILES * 3 / 2, ..Backlog::BATCHED_LIMIT };
 /// An import has ended after this long without a write.
 const IDLE: Duration = Duration::from_secs(5);
-/// A flushed file has the profile's filter, which passes about one in so many absent keys.
+/// A flushed file may have the profile's filter, which passes about one in so many absent keys.
 const READS_PER_FALSE_POSITIVE: u64 = 16;
 
 impl Mover {

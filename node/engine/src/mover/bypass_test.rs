@@ -108,3 +108,18 @@ fn level_0_is_merged_once_after_an_import() {
     });
     assert_eq!(merges, [false, false, false, true, false, false]);
 }
+
+#[test]
+fn the_flushed_files_of_an_import_rarely_cost_a_read_of_another_key() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path(), 2);
+    let database = &engine.storage().database;
+    let change = |number: u32| RecordChange { key: (2 * number).to_be_bytes().to_vec().into(), ..put("", 1) };
+    let (bulk, changes): (Vec<_>, Vec<_>) = (0..5000).map(change).enumerate().unzip();
+    engine.apply_with_bulk(&changes, &bulk, &[]).unwrap();
+    engine.mover().evict_once(0).unwrap();
+    database.flush(1).unwrap();
+    assert!((0..4000_u32).all(|number| engine.get(&(2 * number + 1).to_be_bytes()).unwrap().is_none()));
+    let ruled_out = database.options().get_ticker_count(rocksdb::statistics::Ticker::BloomFilterUseful);
+    assert!(ruled_out > 3920, "{ruled_out} of 4000");
+}

@@ -82,6 +82,13 @@ impl SlowerTier {
         if eventual > sorted_bytes { current.max(eventual) } else { current }
     }
 
+    /// Whether level 0, which has `files`, takes two more files of an import without a compaction.
+    pub(super) fn collects_import(&self, files: u64) -> bool {
+        let levels = self.levels();
+        files + 2 < levels.level0_files
+            && self.imported_file_bytes.is_some_and(|bytes| self.level0_bytes + 2 * bytes < levels.base_bytes)
+    }
+
     pub(super) fn levels(&self) -> Levels {
         let files = if self.is_slowest { SLOWEST_LEVEL0_FILES } else { FASTER_LEVEL0_FILES } + self.extra_files();
         let collected = match self.imported_file_bytes {
@@ -160,6 +167,14 @@ mod tests {
             (tier.levels().level0_files, tier.levels().base_bytes / MIB)
         });
         assert_eq!(triggers, [(32, 2048), (128, 2048), (256, 1024)]);
+    }
+
+    #[test]
+    fn an_import_is_collected_until_shortly_before_any_trigger() {
+        let tier = SlowerTier { imported_file_bytes: Some(16 * MIB), ..TIER };
+        assert_eq!([125, 126].map(|files| tier.collects_import(files)), [true, false]);
+        let due = [TIER, SlowerTier { level0_bytes: 2020 * MIB, ..tier }, SlowerTier { extra_seeks: u64::MAX, ..tier }];
+        assert_eq!(due.map(|tier| tier.collects_import(10)), [false; 3]);
     }
 
     #[test]

@@ -95,6 +95,9 @@ impl<'a> Merger<'a> {
         let due = if now >= self.resumes_at { self.due(now)? } else { None };
         // The limit of the fastest tier already leaves room for a compaction of level 0.
         let drains = due.is_some_and(|merge| merge.from == 0 && (tier == 0 || merge.bytes <= self.room()));
+        if due.is_some() {
+            database.enlarge_filters(tier, false)?;
+        }
         database.drain_level0(tier, drains)?;
         match due {
             Some(merge) if merge.from > 0 => return self.merge_files(merge, now),

@@ -59,7 +59,7 @@ impl Compactions {
 pub(super) struct Batching {
     current: Mutex<Compactions>,
     /// Whether level 0 is compacted from its first file on. Changed under the lock of `current`.
-    drains_level0: AtomicBool,
+    pub(super) drains_level0: AtomicBool,
     /// Whether the last ingested file landed in level 0.
     pub(super) ingests_into_level0: AtomicBool,
     seeks: AtomicU64,

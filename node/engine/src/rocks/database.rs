@@ -271,11 +271,24 @@ impl Database {
         if shape == self.shape(index) { Ok(()) } else { self.set_tier_options(index, tier, shape) }
     }
 
+    /// Gives flushed files filters that make up for their number. A compaction that starts meanwhile gets them too, so turn this
+    /// off before one is due.
+    pub(crate) fn enlarge_filters(&self, index: usize, is_wanted: bool) -> Result<()> {
+        let tuned = self.tuned[index].lock();
+        let has_large_filters = is_wanted && !self.batching[index].drains_level0.load(Ordering::Relaxed);
+        let shape = Shape { has_large_filters, ..self.shape(index) };
+        if shape == self.shape(index) { Ok(()) } else { self.set_tier_options(index, &tuned.0, shape) }
+    }
+
     fn set_tier_options(&self, index: usize, tier: &TierHandle, shape: Shape) -> Result<()> {
         let TierHandle { profile, codecs, data, .. } = tier;
         let files = FileOptions::of(profile, codecs, &shape, data, self.caches.of_tier(index))?;
         let named = retuning::options(profile, codecs, &shape);
-        let named = named.each_ref().map(|(name, value)| (*name, value.as_str()));
+        let mut named = named.each_ref().map(|(name, value)| (*name, value.as_str())).to_vec();
+        if shape.write_buffer_bytes == self.shape(index).write_buffer_bytes {
+            // An import may have enlarged it.
+            named.retain(|(name, _)| *name != "write_buffer_size");
+        }
         self.set_profile_options(index, &named)?;
         self.file_options[index].store(Arc::new(files));
         self.shapes[index].store(Arc::new(shape));

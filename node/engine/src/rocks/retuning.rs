@@ -11,6 +11,8 @@ use crate::tier::{Codec, Codecs, Profile};
 const DEFAULT_COMPRESSION: Zstandard = Zstandard { level: 32_767, dictionary_bytes: 0, trained_bytes: 0 };
 const DEFAULT_READAHEAD_BYTES: usize = 256 << 10;
 const DEFAULT_RESTART_INTERVAL: i32 = 16;
+/// About one false positive in 300 files.
+const LARGE_FILTER_BITS: u32 = 12;
 /// RocksDB takes a write buffer's memory in eighths, up to this, but reckons that only at opening.
 const LARGEST_ARENA_BLOCK: u64 = 1 << 20;
 /// And so it does the most that one compaction takes.
@@ -39,7 +41,8 @@ fn table(profile: &Profile, shape: &Shape) -> String {
     let is_partitioned = shape.is_partitioned;
     // No tier is opened with pinning: a corrupt pinned block would keep the store from opening.
     let pinning = if shape.is_pinned { "kAll" } else { "kFallback" };
-    let (filter, index, restarts) = match (profile.filter_bits, profile.ribbon) {
+    let least_bits = if shape.has_large_filters && profile.filter_bits > 0 { LARGE_FILTER_BITS } else { 0 };
+    let (filter, index, restarts) = match (profile.filter_bits.max(least_bits), profile.ribbon) {
         (0, _) => ("nullptr".to_owned(), "kDataBlockBinarySearch", DEFAULT_RESTART_INTERVAL),
         (bits, true) => (format!("ribbonfilter:{bits}:-1"), "kDataBlockBinarySearch", DEFAULT_RESTART_INTERVAL),
         (bits, false) => (format!("bloomfilter:{bits}:false"), "kDataBlockBinaryAndHash", RESTART_INTERVAL),

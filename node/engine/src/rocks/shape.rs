@@ -20,6 +20,8 @@ pub(super) struct Shape {
     pub(super) is_partitioned: bool,
     /// Whether they stay in the cache while their file is open.
     pub(super) is_pinned: bool,
+    /// Whether RocksDB writes larger filters than the profile's.
+    pub(super) has_large_filters: bool,
 }
 
 impl Shape {
@@ -40,6 +42,7 @@ impl Shape {
             base_level_bytes,
             is_partitioned: false,
             is_pinned: false,
+            has_large_filters: false,
         }
     }
 

@@ -67,6 +67,8 @@ impl Evictor {
         };
         if is_slowest {
             mover.storage.extra_level0_files.store(tier.extra_files(), Ordering::Relaxed);
+            let backlog = mover.storage.backlog(next);
+            database.enlarge_filters(next, backlog.pending_bytes == 0 && tier.collects_import(backlog.level0_files))?;
         }
         database.set_compactions(next, Compactions::Batched(tier.levels()))
     }
