@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use thermocline_cluster::{Cluster, ClusterError};
 use thermocline_engine::Engine;
 use thermocline_engine::chain;
@@ -27,91 +28,100 @@ const CATCH_UP: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(20);
 
 /// Begins the cluster here.
-pub async fn initialize(
+#[inline(never)]
+pub fn initialize(
     cluster: &Arc<Cluster>,
     request: v1::InitializeRequest,
     awaits_restore: bool,
-) -> Result<v1::InitializeResponse, Status> {
-    if request.cluster_id != cluster.id {
-        let (ours, theirs) = (&cluster.id, request.cluster_id);
-        return Err(Status::failed_precondition(format!("this node belongs to cluster {ours}, not to {theirs}")));
-    }
-    let node = cluster.book.me().0;
-    let has_joined = cluster.host.of_shard(ShardId::META).is_some() && !cluster.began_here();
-    if has_joined || cluster.book.meta_nodes().iter().any(|meta| meta.0 != node) {
-        return Err(Status::failed_precondition("the cluster was already bootstrapped on another node"));
-    }
-    cluster.initialize_with(awaits_restore).await.map_err(|error: ClusterError| Status::unavailable(chain(&error)))?;
-    Ok(v1::InitializeResponse { node })
+) -> BoxFuture<'_, Result<v1::InitializeResponse, Status>> {
+    Box::pin(async move {
+        if request.cluster_id != cluster.id {
+            let (ours, theirs) = (&cluster.id, request.cluster_id);
+            return Err(Status::failed_precondition(format!("this node belongs to cluster {ours}, not to {theirs}")));
+        }
+        let node = cluster.book.me().0;
+        let has_joined = cluster.host.of_shard(ShardId::META).is_some() && !cluster.began_here();
+        if has_joined || cluster.book.meta_nodes().iter().any(|meta| meta.0 != node) {
+            return Err(Status::failed_precondition("the cluster was already bootstrapped on another node"));
+        }
+        cluster
+            .initialize_with(awaits_restore)
+            .await
+            .map_err(|error: ClusterError| Status::unavailable(chain(&error)))?;
+        Ok(v1::InitializeResponse { node })
+    })
 }
 
 /// Changes a shard that is led here.
-pub async fn change(
-    cluster: &Arc<Cluster>,
-    engine: &Engine,
+#[inline(never)]
+pub fn change<'a>(
+    cluster: &'a Arc<Cluster>,
+    engine: &'a Engine,
     request: v1::ChangeShardRequest,
-) -> Result<v1::ChangeShardResponse, Status> {
-    let shard = ShardId(request.shard);
-    let changing = Changing::of(cluster, shard)?;
-    if request.epoch != 0 && Epoch(request.epoch) != changing.descriptor.epoch {
-        let now = changing.descriptor.epoch;
-        return Err(Status::failed_precondition(format!(
-            "{shard} is at {now}, not at epoch {}; read the shard's current epoch and retry",
-            request.epoch
-        )));
-    }
-    let change =
-        request.change.ok_or_else(|| Status::invalid_argument("change is missing; specify the change to make"))?;
-    match change {
-        Change::Split(split) => {
-            let new_shard = changing.split(engine, split.at).await?.0;
-            return Ok(v1::ChangeShardResponse { new_shard });
+) -> BoxFuture<'a, Result<v1::ChangeShardResponse, Status>> {
+    Box::pin(async move {
+        let shard = ShardId(request.shard);
+        let changing = Changing::of(cluster, shard)?;
+        if request.epoch != 0 && Epoch(request.epoch) != changing.descriptor.epoch {
+            let now = changing.descriptor.epoch;
+            return Err(Status::failed_precondition(format!(
+                "{shard} is at {now}, not at epoch {}; read the shard's current epoch and retry",
+                request.epoch
+            )));
         }
-        Change::TransferLeader(transfer) => changing.transfer(NodeId(transfer.node)).await?,
-        Change::AddReplica(add) => {
-            let (node, role) = (NodeId(add.node), if add.witness { Role::Witness } else { Role::Data });
-            changing.must_be_free(node)?;
-            let replica = changing.new_replica().await?;
-            changing.begin(add.job, JobKind::Add { replica, node, role }, add.bytes_per_second).await?;
+        let change =
+            request.change.ok_or_else(|| Status::invalid_argument("change is missing; specify the change to make"))?;
+        match change {
+            Change::Split(split) => {
+                let new_shard = changing.split(engine, split.at).await?.0;
+                return Ok(v1::ChangeShardResponse { new_shard });
+            }
+            Change::TransferLeader(transfer) => changing.transfer(NodeId(transfer.node)).await?,
+            Change::AddReplica(add) => {
+                let (node, role) = (NodeId(add.node), if add.witness { Role::Witness } else { Role::Data });
+                changing.must_be_free(node)?;
+                let replica = changing.new_replica().await?;
+                changing.begin(add.job, JobKind::Add { replica, node, role }, add.bytes_per_second).await?;
+            }
+            Change::AddReader(add) => {
+                let node = NodeId(add.node);
+                changing.must_be_free(node)?;
+                let replica = changing.new_replica().await?;
+                changing.begin(add.job, JobKind::AddReader { replica, node }, add.bytes_per_second).await?;
+            }
+            Change::RemoveReplica(remove) => {
+                let leaving_node = NodeId(remove.node);
+                let (leaving, _) = changing.member_on(leaving_node)?;
+                changing.begin(remove.job, JobKind::Remove { leaving, leaving_node }, 0).await?;
+            }
+            Change::MoveReplica(order) => {
+                let (leaving_node, node) = (NodeId(order.from), NodeId(order.to));
+                let (leaving, role) = changing.voter_on(leaving_node)?;
+                changing.must_be_free(node)?;
+                let replica = changing.new_replica().await?;
+                let kind = JobKind::Move { replica, node, role, leaving, leaving_node };
+                changing.begin(order.job, kind, order.bytes_per_second).await?;
+            }
+            Change::ExchangeReplica(order) => {
+                let kind = match (order.data, order.witness) {
+                    (0, witness) => changing.convert(NodeId(witness), Role::Data).await?,
+                    (data, 0) => changing.convert(NodeId(data), Role::Witness).await?,
+                    (data, witness) => changing.exchange(NodeId(data), NodeId(witness)).await?,
+                };
+                changing.begin(order.job, kind, order.bytes_per_second).await?;
+            }
+            Change::Merge(order) => {
+                let v1::MergeShard { job, right, right_epoch } = order;
+                let kind = changing.merge(ShardId(right), Epoch(right_epoch), job)?;
+                changing.begin(job, kind, 0).await?;
+            }
+            Change::ControlJob(control) => {
+                let v1::ControlJob { job, paused, bytes_per_second, cancel } = control;
+                changing.say(JobChange::Control(JobControl { job, paused, bytes_per_second, cancel })).await?;
+            }
         }
-        Change::AddReader(add) => {
-            let node = NodeId(add.node);
-            changing.must_be_free(node)?;
-            let replica = changing.new_replica().await?;
-            changing.begin(add.job, JobKind::AddReader { replica, node }, add.bytes_per_second).await?;
-        }
-        Change::RemoveReplica(remove) => {
-            let leaving_node = NodeId(remove.node);
-            let (leaving, _) = changing.member_on(leaving_node)?;
-            changing.begin(remove.job, JobKind::Remove { leaving, leaving_node }, 0).await?;
-        }
-        Change::MoveReplica(order) => {
-            let (leaving_node, node) = (NodeId(order.from), NodeId(order.to));
-            let (leaving, role) = changing.voter_on(leaving_node)?;
-            changing.must_be_free(node)?;
-            let replica = changing.new_replica().await?;
-            let kind = JobKind::Move { replica, node, role, leaving, leaving_node };
-            changing.begin(order.job, kind, order.bytes_per_second).await?;
-        }
-        Change::ExchangeReplica(order) => {
-            let kind = match (order.data, order.witness) {
-                (0, witness) => changing.convert(NodeId(witness), Role::Data).await?,
-                (data, 0) => changing.convert(NodeId(data), Role::Witness).await?,
-                (data, witness) => changing.exchange(NodeId(data), NodeId(witness)).await?,
-            };
-            changing.begin(order.job, kind, order.bytes_per_second).await?;
-        }
-        Change::Merge(order) => {
-            let v1::MergeShard { job, right, right_epoch } = order;
-            let kind = changing.merge(ShardId(right), Epoch(right_epoch), job)?;
-            changing.begin(job, kind, 0).await?;
-        }
-        Change::ControlJob(control) => {
-            let v1::ControlJob { job, paused, bytes_per_second, cancel } = control;
-            changing.say(JobChange::Control(JobControl { job, paused, bytes_per_second, cancel })).await?;
-        }
-    }
-    Ok(v1::ChangeShardResponse { new_shard: 0 })
+        Ok(v1::ChangeShardResponse { new_shard: 0 })
+    })
 }
 
 /// A shard that is led here and is to be changed.

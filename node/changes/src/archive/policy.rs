@@ -1,5 +1,6 @@
 //! The operator's commands to the archiver, and its status.
 
+use futures::future::BoxFuture;
 use thermocline_kv::{ErrorKind, Result};
 use thermocline_proto::v1::{self, ArchiveMode};
 
@@ -20,24 +21,27 @@ impl Archiver {
     }
 
     /// Archives the values of a range in the shards that this node leads, and returns their number.
-    pub async fn archive_range(&self, start: &[u8], end: &[u8]) -> Result<u64> {
-        let span = requested_span(start, end)?;
-        let archive = async {
-            let mut records = 0;
-            for shard in self.led_shards() {
-                let Some(part) = shard.span.intersection(&span) else { continue };
-                records += self.archive(&shard, part, |_| true).await?;
+    #[inline(never)]
+    pub fn archive_range<'a>(&'a self, start: &'a [u8], end: &'a [u8]) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            let span = requested_span(start, end)?;
+            let archive = async {
+                let mut records = 0;
+                for shard in self.led_shards() {
+                    let Some(part) = shard.span.intersection(&span) else { continue };
+                    records += self.archive(&shard, part, |_| true).await?;
+                }
+                Ok(records)
+            };
+            let mut policies = self.policy.subscribe();
+            tokio::select! {
+                biased;
+                _ = policies.wait_for(|policy| policy.mode() == ArchiveMode::Recall) => {
+                    Err(ErrorKind::Precondition.error("the archive's values are being recalled"))
+                }
+                records = archive => records,
             }
-            Ok(records)
-        };
-        let mut policies = self.policy.subscribe();
-        tokio::select! {
-            biased;
-            _ = policies.wait_for(|policy| policy.mode() == ArchiveMode::Recall) => {
-                Err(ErrorKind::Precondition.error("the archive's values are being recalled"))
-            }
-            records = archive => records,
-        }
+        })
     }
 
     pub fn status(&self) -> v1::ArchiveStatus {

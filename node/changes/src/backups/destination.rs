@@ -1,5 +1,6 @@
 //! Counts, measures and deletes the keys that a restore writes to, whether or not they are fenced.
 
+use futures::future::BoxFuture;
 use thermocline_engine::KeyRange;
 use thermocline_kv::restore_fence::{bypass, stored_ranges};
 use thermocline_kv::{ErrorKind, Result, Store, limits};
@@ -50,29 +51,36 @@ pub(super) async fn delete(store: &Store, keys: &RestoredKeys) -> Result<()> {
 }
 
 impl Backups {
-    pub async fn count_keys(&self, restored: &RestoredKeys) -> Result<CountKeysResponse> {
-        check(restored)?;
-        let keys = count(&self.store, restored, MAX_COUNT).await?;
-        Ok(CountKeysResponse { keys, truncated: keys == MAX_COUNT })
+    #[inline(never)]
+    pub fn count_keys<'a>(&'a self, restored: &'a RestoredKeys) -> BoxFuture<'a, Result<CountKeysResponse>> {
+        Box::pin(async move {
+            check(restored)?;
+            let keys = count(&self.store, restored, MAX_COUNT).await?;
+            Ok(CountKeysResponse { keys, truncated: keys == MAX_COUNT })
+        })
     }
 
     /// This node's part of the keys.
-    pub async fn describe_keys(&self, restored: &RestoredKeys) -> Result<DescribeKeysResponse> {
-        check(restored)?;
-        let mut ranges = stored_ranges(restored);
-        let is_affected = |shard: &KeyRange| ranges.iter().any(|range| range.overlaps(shard));
-        let mut shards = self.cluster.host.all();
-        shards.retain(|resident| {
-            resident.replica().leads() && resident.descriptor().is_some_and(|shard| is_affected(&shard.range))
-        });
-        let clock_ms = shards.iter().map(|resident| resident.ledger().clock_ms()).max();
-        let future_clock_ms = clock_ms.filter(|clock_ms| self.cluster.clock.time().is_before(*clock_ms)).unwrap_or(0);
-        // The hashed keys may belong to other prefixes.
-        ranges.retain(|range| restored.prefix.is_empty() || !keys::is_hashed(range.start()));
-        let engine = std::sync::Arc::clone(self.cluster.host.store());
-        let bytes =
-            blocking(move || ranges.iter().map(|range| engine.range_size(range).map(|size| size.bytes())).sum())
-                .await?;
-        Ok(DescribeKeysResponse { bytes, future_clock_ms })
+    #[inline(never)]
+    pub fn describe_keys<'a>(&'a self, restored: &'a RestoredKeys) -> BoxFuture<'a, Result<DescribeKeysResponse>> {
+        Box::pin(async move {
+            check(restored)?;
+            let mut ranges = stored_ranges(restored);
+            let is_affected = |shard: &KeyRange| ranges.iter().any(|range| range.overlaps(shard));
+            let mut shards = self.cluster.host.all();
+            shards.retain(|resident| {
+                resident.replica().leads() && resident.descriptor().is_some_and(|shard| is_affected(&shard.range))
+            });
+            let clock_ms = shards.iter().map(|resident| resident.ledger().clock_ms()).max();
+            let future_clock_ms =
+                clock_ms.filter(|clock_ms| self.cluster.clock.time().is_before(*clock_ms)).unwrap_or(0);
+            // The hashed keys may belong to other prefixes.
+            ranges.retain(|range| restored.prefix.is_empty() || !keys::is_hashed(range.start()));
+            let engine = std::sync::Arc::clone(self.cluster.host.store());
+            let bytes =
+                blocking(move || ranges.iter().map(|range| engine.range_size(range).map(|size| size.bytes())).sum())
+                    .await?;
+            Ok(DescribeKeysResponse { bytes, future_clock_ms })
+        })
     }
 }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use thermocline_cluster::{Cluster, Feature, Lines, RestoreRecords};
 use thermocline_kv::restore_fence::bypass;
 use thermocline_kv::{ErrorKind, Result};
@@ -54,23 +55,26 @@ impl Backups {
         Ok(())
     }
 
-    pub async fn drain_loads(&self, key: Bytes, may_forward: bool) -> Result<()> {
-        user_key(&key)?;
-        let Some((resident, _)) = self.led(&key) else {
-            let request = &v1::DrainLoadsRequest { header: self.forwarded_header(), key };
-            let send = |mut client: RestoresClient<_>| async move { client.drain_loads(request.clone()).await };
-            return self.forward(may_forward, &request.key, Lines::restores, send).await.map(drop);
-        };
-        self.cluster.book.require(Feature::Restore).map_err(unavailable)?;
-        drop(self.loads.write().await);
-        self.cluster.restore_records().await.map_err(unavailable)?;
-        if !self.cluster.announce_restores_to_quorum(&resident.replica().group()).await {
-            return Err(ErrorKind::Unavailable
-                .error(format!("no quorum of {} has confirmed the restore's fence", resident.shard())));
-        }
-        let drained = tokio::time::timeout(DRAIN_TIMEOUT, self.cluster.book.restore_fence.drain()).await;
-        drained.map_err(|_| ErrorKind::Unavailable.error("requests from before the restore are still running"))?;
-        // A cancelled load or write may still be in the log. This entry follows it, and has no effect because of its epoch.
-        resident.load(Epoch(u64::MAX), v1::LoadRecordsRequest::default()).await.map(drop).map_err(unavailable)
+    #[inline(never)]
+    pub fn drain_loads(&self, key: Bytes, may_forward: bool) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            user_key(&key)?;
+            let Some((resident, _)) = self.led(&key) else {
+                let request = &v1::DrainLoadsRequest { header: self.forwarded_header(), key };
+                let send = |mut client: RestoresClient<_>| async move { client.drain_loads(request.clone()).await };
+                return self.forward(may_forward, &request.key, Lines::restores, send).await.map(drop);
+            };
+            self.cluster.book.require(Feature::Restore).map_err(unavailable)?;
+            drop(self.loads.write().await);
+            self.cluster.restore_records().await.map_err(unavailable)?;
+            if !self.cluster.announce_restores_to_quorum(&resident.replica().group()).await {
+                return Err(ErrorKind::Unavailable
+                    .error(format!("no quorum of {} has confirmed the restore's fence", resident.shard())));
+            }
+            let drained = tokio::time::timeout(DRAIN_TIMEOUT, self.cluster.book.restore_fence.drain()).await;
+            drained.map_err(|_| ErrorKind::Unavailable.error("requests from before the restore are still running"))?;
+            // A cancelled load or write may still be in the log. This entry follows it, and has no effect because of its epoch.
+            resident.load(Epoch(u64::MAX), v1::LoadRecordsRequest::default()).await.map(drop).map_err(unavailable)
+        })
     }
 }

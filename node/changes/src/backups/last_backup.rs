@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use thermocline_cluster::Cluster;
 use thermocline_engine::{ApplyBatch, Durability};
 use thermocline_kv::Result;
@@ -22,15 +23,22 @@ pub(super) fn stored(cluster: &Cluster) -> i64 {
 
 impl Backups {
     /// An unreachable node keeps its older time, so queries take the maximum of all nodes.
-    pub async fn record_backup(&self, request: &v1::RecordBackupRequest, may_forward: bool) -> Result<()> {
-        let (lines, seconds) = (&self.cluster.lines, request.started_at_seconds);
-        if may_forward {
-            let call = |node| async move { lines.backups(node).ok()?.record_backup(request.clone()).await.ok() };
-            broadcast(&self.cluster, TIMEOUT, call).await;
-        }
-        self.last_backup.set(seconds);
-        let meta = vec![(KEY.into(), Some(seconds.to_be_bytes().to_vec().into()))];
-        let (host, batch) = (Arc::clone(&self.cluster.host), ApplyBatch { entries: Vec::new(), meta });
-        blocking(move || host.store().apply(&batch, Durability::Wal).map(drop)).await
+    #[inline(never)]
+    pub fn record_backup<'a>(
+        &'a self,
+        request: &'a v1::RecordBackupRequest,
+        may_forward: bool,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (lines, seconds) = (&self.cluster.lines, request.started_at_seconds);
+            if may_forward {
+                let call = |node| async move { lines.backups(node).ok()?.record_backup(request.clone()).await.ok() };
+                broadcast(&self.cluster, TIMEOUT, call).await;
+            }
+            self.last_backup.set(seconds);
+            let meta = vec![(KEY.into(), Some(seconds.to_be_bytes().to_vec().into()))];
+            let (host, batch) = (Arc::clone(&self.cluster.host), ApplyBatch { entries: Vec::new(), meta });
+            blocking(move || host.store().apply(&batch, Durability::Wal).map(drop)).await
+        })
     }
 }

@@ -15,6 +15,7 @@ mod unfinished;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use prometheus::IntGauge;
 use thermocline_cluster::{Cluster, LineError, Lines};
 use thermocline_engine::Engine;
@@ -102,19 +103,22 @@ impl Backups {
         Err(refusal)
     }
 
-    pub async fn describe_cluster(&self) -> Result<v1::ClusterDescription> {
-        let can_fence = self.cluster.can_fence_restores().await.map_err(unavailable)?;
-        let records = self.cluster.restore_records().await.map_err(unavailable)?;
-        let index = self.cluster.directory.shards_from(&[], 0).await.map_err(unavailable)?;
-        let shards = index.iter().filter(|route| route.start < FIRST_OWN_KEY).count() as u64;
-        Ok(v1::ClusterDescription {
-            cluster_id: self.cluster.id.clone(),
-            shards,
-            fencing_token: records.fencing_token(),
-            restore: records.whole,
-            prefix_restore: records.partial,
-            unfinished: can_fence.then_some(records.unfinished),
-            node: self.cluster.book.me().0,
+    #[inline(never)]
+    pub fn describe_cluster(&self) -> BoxFuture<'_, Result<v1::ClusterDescription>> {
+        Box::pin(async move {
+            let can_fence = self.cluster.can_fence_restores().await.map_err(unavailable)?;
+            let records = self.cluster.restore_records().await.map_err(unavailable)?;
+            let index = self.cluster.directory.shards_from(&[], 0).await.map_err(unavailable)?;
+            let shards = index.iter().filter(|route| route.start < FIRST_OWN_KEY).count() as u64;
+            Ok(v1::ClusterDescription {
+                cluster_id: self.cluster.id.clone(),
+                shards,
+                fencing_token: records.fencing_token(),
+                restore: records.whole,
+                prefix_restore: records.partial,
+                unfinished: can_fence.then_some(records.unfinished),
+                node: self.cluster.book.me().0,
+            })
         })
     }
 }

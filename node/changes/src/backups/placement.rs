@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use thermocline_kv::Result;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::NodeId;
@@ -22,42 +22,48 @@ pub trait LocalAdmin: Send + Sync {
 
 impl Backups {
     /// The space of the `replaced` keys counts as free.
-    pub async fn describe_placement(&self, replaced: Option<&v1::RestoredKeys>) -> Result<v1::ClusterPlacement> {
-        let calls = self.cluster.book.nodes().into_iter().map(|entry| timeout(TIMEOUT, self.status_of(entry.node)));
-        let mut placement = v1::ClusterPlacement::default();
-        let statuses: Vec<_> = join_all(calls).await.into_iter().flatten().flatten().collect();
-        for status in statuses {
-            let (node, is_serving) = (status.node_id, status.health() == v1::Health::Serving);
-            let tiers = status.tiers.iter().filter(|tier| is_serving && !tier.under_reserve);
-            let mut free_bytes: u64 = tiers.map(|tier| tier.capacity_bytes.saturating_sub(tier.used_bytes)).sum();
-            if let Some(keys) = replaced.filter(|_| is_serving || status.health() == v1::Health::ReadOnly) {
-                let part = self.keys_at(node, keys).await?;
-                let (used, capacity) = status
-                    .tiers
-                    .iter()
-                    .fold((0, 0), |sum, tier| (sum.0 + tier.used_bytes, sum.1 + tier.capacity_bytes));
-                let freed = if *keys == v1::RestoredKeys::default() { used } else { part.bytes.min(used) };
-                free_bytes = (free_bytes + freed).min(capacity);
-                placement.future_clock_ms = placement.future_clock_ms.max(part.future_clock_ms);
+    #[inline(never)]
+    pub fn describe_placement<'a>(
+        &'a self,
+        replaced: Option<&'a v1::RestoredKeys>,
+    ) -> BoxFuture<'a, Result<v1::ClusterPlacement>> {
+        Box::pin(async move {
+            let calls = self.cluster.book.nodes().into_iter().map(|entry| timeout(TIMEOUT, self.status_of(entry.node)));
+            let mut placement = v1::ClusterPlacement::default();
+            let statuses: Vec<_> = join_all(calls).await.into_iter().flatten().flatten().collect();
+            for status in statuses {
+                let (node, is_serving) = (status.node_id, status.health() == v1::Health::Serving);
+                let tiers = status.tiers.iter().filter(|tier| is_serving && !tier.under_reserve);
+                let mut free_bytes: u64 = tiers.map(|tier| tier.capacity_bytes.saturating_sub(tier.used_bytes)).sum();
+                if let Some(keys) = replaced.filter(|_| is_serving || status.health() == v1::Health::ReadOnly) {
+                    let part = self.keys_at(node, keys).await?;
+                    let (used, capacity) = status
+                        .tiers
+                        .iter()
+                        .fold((0, 0), |sum, tier| (sum.0 + tier.used_bytes, sum.1 + tier.capacity_bytes));
+                    let freed = if *keys == v1::RestoredKeys::default() { used } else { part.bytes.min(used) };
+                    free_bytes = (free_bytes + freed).min(capacity);
+                    placement.future_clock_ms = placement.future_clock_ms.max(part.future_clock_ms);
+                }
+                placement.nodes.push(v1::NodeSpace { node, zone: status.zone, free_bytes, leaving: status.leaving });
+                for led in status.shards.into_iter().filter(|shard| shard.leads && shard.start < FIRST_OWN_KEY) {
+                    let busy = led.job.is_some() || led.changing_members || led.frozen;
+                    let v1::ShardStatus { shard, epoch, start, end, members, applied, .. } = led;
+                    placement.shards.push(v1::ShardPlacement {
+                        shard,
+                        epoch,
+                        start,
+                        end,
+                        leader: node,
+                        members,
+                        busy,
+                        applied,
+                    });
+                }
             }
-            placement.nodes.push(v1::NodeSpace { node, zone: status.zone, free_bytes, leaving: status.leaving });
-            for led in status.shards.into_iter().filter(|shard| shard.leads && shard.start < FIRST_OWN_KEY) {
-                let busy = led.job.is_some() || led.changing_members || led.frozen;
-                let v1::ShardStatus { shard, epoch, start, end, members, applied, .. } = led;
-                placement.shards.push(v1::ShardPlacement {
-                    shard,
-                    epoch,
-                    start,
-                    end,
-                    leader: node,
-                    members,
-                    busy,
-                    applied,
-                });
-            }
-        }
-        placement.shards.sort_by(|left, right| left.start.cmp(&right.start));
-        Ok(placement)
+            placement.shards.sort_by(|left, right| left.start.cmp(&right.start));
+            Ok(placement)
+        })
     }
 
     async fn keys_at(&self, node: u64, keys: &v1::RestoredKeys) -> Result<v1::DescribeKeysResponse> {
@@ -80,11 +86,14 @@ impl Backups {
         stream.message().await.ok()?.filter(|status| status.node_id == node && status.cluster_id == self.cluster.id)
     }
 
-    pub async fn change_shard(&self, node: u64, request: v1::ChangeShardRequest) -> Result<()> {
-        if NodeId(node) == self.cluster.book.me() {
-            return timeout(TIMEOUT, self.admin.change(request)).await.map_err(unavailable)?;
-        }
-        let mut admin = self.cluster.lines.admin(NodeId(node)).map_err(unavailable)?;
-        Ok(timeout(TIMEOUT, admin.change_shard(request)).await.map_err(unavailable)?.map(drop)?)
+    #[inline(never)]
+    pub fn change_shard(&self, node: u64, request: v1::ChangeShardRequest) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if NodeId(node) == self.cluster.book.me() {
+                return timeout(TIMEOUT, self.admin.change(request)).await.map_err(unavailable)?;
+            }
+            let mut admin = self.cluster.lines.admin(NodeId(node)).map_err(unavailable)?;
+            Ok(timeout(TIMEOUT, admin.change_shard(request)).await.map_err(unavailable)?.map(drop)?)
+        })
     }
 }

@@ -1,5 +1,6 @@
 //! The state of the cluster's restore. It is a record of the meta shard, so any caller can resume the restore.
 
+use futures::future::BoxFuture;
 use thermocline_cluster::{Cluster, Feature, RestoreRecords, Slot};
 use thermocline_kv::{ErrorKind, Result};
 use thermocline_proto::v1::{self, RestoreState, RestoredKeys};
@@ -8,62 +9,79 @@ use super::{Backups, destination, fence, prefix, unfinished};
 use crate::calls::unavailable;
 
 impl Backups {
-    pub async fn begin_restore(&self, wanted: RestoreState, version_floor: Option<u64>) -> Result<RestoreState> {
-        self.cluster.book.require(Feature::Restore).map_err(unavailable)?;
-        let read = fence::check(&self.cluster, 0).await?;
-        let has_data = destination::count(&self.store, &RestoredKeys::default(), 1).await? > 0;
-        let state = starting_state(read.whole.clone(), wanted, has_data)?;
-        store(&self.cluster, &read, Slot::Whole, &state).await?;
-        self.await_fence(&state).await?;
-        if let Some(version_floor) = version_floor {
-            self.raise_versions(version_floor).await?;
-        }
-        Ok(state)
-    }
-
-    pub async fn advance_restore(&self, state: RestoreState, token: u64) -> Result<RestoreState> {
-        let read = fence::check(&self.cluster, token).await?;
-        let stored = read.whole.clone().filter(|stored| stored.backup_id == state.backup_id);
-        let stored = stored.ok_or_else(|| ErrorKind::Precondition.error("the cluster is not restoring this backup"))?;
-        let (pages, done) = (stored.pages.max(state.pages), stored.done || state.done);
-        let state = RestoreState { pages, done, loaded: state.loaded, ..stored };
-        store(&self.cluster, &read, Slot::Whole, &state).await.map(|()| state)
-    }
-
-    pub async fn set_restore_state(&self, request: v1::SetRestoreStateRequest) -> Result<()> {
-        let state = request.state.ok_or_else(|| ErrorKind::Invalid.error("state is missing"))?;
-        let slot = if request.of_prefix { Slot::Partial } else { Slot::Whole };
-        let read = fence::check(&self.cluster, request.fencing_token).await?;
-        store(&self.cluster, &read, slot, &state).await?;
-        if request.fencing_token == 0 {
+    #[inline(never)]
+    pub fn begin_restore(
+        &self,
+        wanted: RestoreState,
+        version_floor: Option<u64>,
+    ) -> BoxFuture<'_, Result<RestoreState>> {
+        Box::pin(async move {
+            self.cluster.book.require(Feature::Restore).map_err(unavailable)?;
+            let read = fence::check(&self.cluster, 0).await?;
+            let has_data = destination::count(&self.store, &RestoredKeys::default(), 1).await? > 0;
+            let state = starting_state(read.whole.clone(), wanted, has_data)?;
+            store(&self.cluster, &read, Slot::Whole, &state).await?;
             self.await_fence(&state).await?;
-        }
-        Ok(())
+            if let Some(version_floor) = version_floor {
+                self.raise_versions(version_floor).await?;
+            }
+            Ok(state)
+        })
     }
 
-    pub async fn delete_keys(&self, request: v1::DeleteKeysRequest) -> Result<()> {
-        let keys = RestoredKeys { prefix: request.prefix, ranges: request.ranges };
-        destination::check(&keys)?;
-        let slot = if keys == RestoredKeys::default() { Slot::Whole } else { Slot::Partial };
-        if slot == Slot::Whole && !request.all {
-            return Err(ErrorKind::Invalid.error("prefix is empty; set `all` to delete every key"));
-        }
-        if request.state.is_none() && !keys.prefix.is_empty() {
-            return Box::pin(prefix::delete(&self.store, keys.prefix.as_bytes())).await;
-        }
-        let state = request.state.ok_or_else(|| ErrorKind::Invalid.error("state is missing"))?;
-        // A shard without a leader stops the restore before it fences clients.
-        self.shard_starts().await?;
-        let read = fence::check(&self.cluster, 0).await?;
-        if let Some(running) = read.whole.as_ref().filter(|whole| slot == Slot::Partial && !whole.done) {
-            return Err(ErrorKind::Precondition.error(format!(
-                "the restore of backup {} is unfinished; finish it, or run `thermoctl restore` with --abandon",
-                running.backup_name
-            )));
-        }
-        store(&self.cluster, &read, slot, &state).await?;
-        Box::pin(self.drain_all_shards()).await?;
-        destination::delete(&self.store, &keys).await
+    #[inline(never)]
+    pub fn advance_restore(&self, state: RestoreState, token: u64) -> BoxFuture<'_, Result<RestoreState>> {
+        Box::pin(async move {
+            let read = fence::check(&self.cluster, token).await?;
+            let stored = read.whole.clone().filter(|stored| stored.backup_id == state.backup_id);
+            let stored =
+                stored.ok_or_else(|| ErrorKind::Precondition.error("the cluster is not restoring this backup"))?;
+            let (pages, done) = (stored.pages.max(state.pages), stored.done || state.done);
+            let state = RestoreState { pages, done, loaded: state.loaded, ..stored };
+            store(&self.cluster, &read, Slot::Whole, &state).await.map(|()| state)
+        })
+    }
+
+    #[inline(never)]
+    pub fn set_restore_state(&self, request: v1::SetRestoreStateRequest) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let state = request.state.ok_or_else(|| ErrorKind::Invalid.error("state is missing"))?;
+            let slot = if request.of_prefix { Slot::Partial } else { Slot::Whole };
+            let read = fence::check(&self.cluster, request.fencing_token).await?;
+            store(&self.cluster, &read, slot, &state).await?;
+            if request.fencing_token == 0 {
+                self.await_fence(&state).await?;
+            }
+            Ok(())
+        })
+    }
+
+    #[inline(never)]
+    pub fn delete_keys(&self, request: v1::DeleteKeysRequest) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let keys = RestoredKeys { prefix: request.prefix, ranges: request.ranges };
+            destination::check(&keys)?;
+            let slot = if keys == RestoredKeys::default() { Slot::Whole } else { Slot::Partial };
+            if slot == Slot::Whole && !request.all {
+                return Err(ErrorKind::Invalid.error("prefix is empty; set `all` to delete every key"));
+            }
+            if request.state.is_none() && !keys.prefix.is_empty() {
+                return Box::pin(prefix::delete(&self.store, keys.prefix.as_bytes())).await;
+            }
+            let state = request.state.ok_or_else(|| ErrorKind::Invalid.error("state is missing"))?;
+            // A shard without a leader stops the restore before it fences clients.
+            self.shard_starts().await?;
+            let read = fence::check(&self.cluster, 0).await?;
+            if let Some(running) = read.whole.as_ref().filter(|whole| slot == Slot::Partial && !whole.done) {
+                return Err(ErrorKind::Precondition.error(format!(
+                    "the restore of backup {} is unfinished; finish it, or run `thermoctl restore` with --abandon",
+                    running.backup_name
+                )));
+            }
+            store(&self.cluster, &read, slot, &state).await?;
+            Box::pin(self.drain_all_shards()).await?;
+            destination::delete(&self.store, &keys).await
+        })
     }
 
     pub fn learn_restores(&self, unfinished: &v1::UnfinishedRestores) -> Result<()> {

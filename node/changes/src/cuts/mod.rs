@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use prometheus::Histogram;
 use thermocline_cluster::{Cluster, Feature};
@@ -63,33 +63,38 @@ impl Cuts {
         self.local.serve(request).await
     }
 
-    pub async fn take_cut(&self) -> Result<v1::Cut> {
-        let (deadline, mut pause) = (Instant::now() + RETRY_TIME, Duration::ZERO);
-        let queued = timeout_at(deadline, self.attempt.lock()).await;
-        let mut attempt = queued.map_err(|_| ErrorKind::Unavailable.error("the node is busy with earlier cuts"))?;
-        loop {
-            attempt.id = xxh3_64(&attempt.id.to_le_bytes());
-            let outcome = match self.probe().await {
-                Ok(leaders) => {
-                    let started = Instant::now();
-                    let outcome = self.collect_twice(&leaders, *attempt).await;
-                    let elapsed = started.elapsed();
-                    pause = pause.max(elapsed);
-                    attempt.hold = (elapsed.min(attempt.hold) * 2).clamp(MIN_HOLD, MAX_HOLD);
-                    outcome
+    #[inline(never)]
+    pub fn take_cut(&self) -> BoxFuture<'_, Result<v1::Cut>> {
+        Box::pin(async move {
+            let (deadline, mut pause) = (Instant::now() + RETRY_TIME, Duration::ZERO);
+            let queued = timeout_at(deadline, self.attempt.lock()).await;
+            let mut attempt = queued.map_err(|_| ErrorKind::Unavailable.error("the node is busy with earlier cuts"))?;
+            loop {
+                attempt.id = xxh3_64(&attempt.id.to_le_bytes());
+                let outcome = match self.probe().await {
+                    Ok(leaders) => {
+                        let started = Instant::now();
+                        let outcome = self.collect_twice(&leaders, *attempt).await;
+                        let elapsed = started.elapsed();
+                        pause = pause.max(elapsed);
+                        attempt.hold = (elapsed.min(attempt.hold) * 2).clamp(MIN_HOLD, MAX_HOLD);
+                        outcome
+                    }
+                    Err(error) => Err(error),
+                };
+                match outcome {
+                    Ok(cut) => {
+                        return Ok(v1::Cut { pause_us: pause.as_micros().try_into().unwrap_or(u64::MAX), ..cut });
+                    }
+                    Err(error) if error.kind() == ErrorKind::Unsupported => return Err(error),
+                    Err(error) if Instant::now() >= deadline => {
+                        return Err(ErrorKind::Unavailable.error(format!("cannot take a consistent cut: {error}")));
+                    }
+                    Err(error) => tracing::debug!(reason = error.message(), "retrying a cut"),
                 }
-                Err(error) => Err(error),
-            };
-            match outcome {
-                Ok(cut) => return Ok(v1::Cut { pause_us: pause.as_micros().try_into().unwrap_or(u64::MAX), ..cut }),
-                Err(error) if error.kind() == ErrorKind::Unsupported => return Err(error),
-                Err(error) if Instant::now() >= deadline => {
-                    return Err(ErrorKind::Unavailable.error(format!("cannot take a consistent cut: {error}")));
-                }
-                Err(error) => tracing::debug!(reason = error.message(), "retrying a cut"),
+                sleep(Duration::from_millis(attempt.id % MAX_BACKOFF_MS)).await;
             }
-            sleep(Duration::from_millis(attempt.id % MAX_BACKOFF_MS)).await;
-        }
+        })
     }
 
     /// Finds a leader for every key. It waits for the remaining nodes only if one of them may run an older version.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use thermocline_kv::{ErrorKind, Result};
 use thermocline_proto::replica::v1::{FeedCursor, FeedStep};
@@ -22,27 +23,33 @@ const HISTORY_GRACE: Duration = Duration::from_secs(20);
 const CALL_TIME: Duration = Duration::from_secs(30);
 
 impl Feed {
-    pub async fn read_changes(&self, request: &v1::ReadChangesRequest) -> Result<v1::ReadChangesResponse> {
-        let after =
-            cursor_of("after", request.after.as_ref())?.ok_or_else(|| ErrorKind::Invalid.error("after is missing"))?;
-        let ranges = match cursor_of("through", request.through.as_ref())? {
-            Some(through) => through.parts().map(|(span, position)| (span, Some(position))).collect(),
-            None => self.shards_of(after.span()).await.into_iter().map(|span| (span, None)).collect(),
-        };
-        let (mut batch, started) = (Batch::new(after, ranges), Instant::now());
-        while !batch.is_done() && started.elapsed() < BATCH_TIME {
-            let mut pages = stream::iter(batch.round())
-                .map(|poll| self.read_page(poll, started))
-                .buffer_unordered(CONCURRENT_POLLS);
-            while let Some(page) = pages.next().await {
-                let (poll, polled) = page?;
-                batch.accept(&poll, polled)?;
-                if batch.is_done() || started.elapsed() >= CALL_TIME {
-                    break;
+    #[inline(never)]
+    pub fn read_changes<'a>(
+        &'a self,
+        request: &'a v1::ReadChangesRequest,
+    ) -> BoxFuture<'a, Result<v1::ReadChangesResponse>> {
+        Box::pin(async move {
+            let after = cursor_of("after", request.after.as_ref())?
+                .ok_or_else(|| ErrorKind::Invalid.error("after is missing"))?;
+            let ranges = match cursor_of("through", request.through.as_ref())? {
+                Some(through) => through.parts().map(|(span, position)| (span, Some(position))).collect(),
+                None => self.shards_of(after.span()).await.into_iter().map(|span| (span, None)).collect(),
+            };
+            let (mut batch, started) = (Batch::new(after, ranges), Instant::now());
+            while !batch.is_done() && started.elapsed() < BATCH_TIME {
+                let mut pages = stream::iter(batch.round())
+                    .map(|poll| self.read_page(poll, started))
+                    .buffer_unordered(CONCURRENT_POLLS);
+                while let Some(page) = pages.next().await {
+                    let (poll, polled) = page?;
+                    batch.accept(&poll, polled)?;
+                    if batch.is_done() || started.elapsed() >= CALL_TIME {
+                        break;
+                    }
                 }
             }
-        }
-        Ok(batch.finish())
+            Ok(batch.finish())
+        })
     }
 
     async fn read_page(&self, poll: Poll, started: Instant) -> Result<(Poll, Polled)> {

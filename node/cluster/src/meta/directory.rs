@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use prost::Message;
 use thermocline_proto::replica::v1 as wire;
@@ -227,12 +228,15 @@ impl Directory {
         found.into_iter().next().map(|record| decode_entry(record.value)).transpose()
     }
 
-    pub(crate) async fn get(&self, key: Bytes) -> Result<Option<v1::Record>, DirectoryError> {
-        let ask = |mut kv: KvClient<Channel>| {
-            let request = v1::GetRequest { header: Some(header()), key: key.clone(), read: None };
-            async move { Ok(kv.get(within(request, CALL)).await?.into_inner().record) }
-        };
-        self.call(ask).await
+    #[inline(never)]
+    pub(crate) fn get(&self, key: Bytes) -> BoxFuture<'_, Result<Option<v1::Record>, DirectoryError>> {
+        Box::pin(async move {
+            let ask = |mut kv: KvClient<Channel>| {
+                let request = v1::GetRequest { header: Some(header()), key: key.clone(), read: None };
+                async move { Ok(kv.get(within(request, CALL)).await?.into_inner().record) }
+            };
+            self.call(ask).await
+        })
     }
 
     /// Whether it was written.
@@ -252,43 +256,50 @@ impl Directory {
     }
 
     /// Returns whether the conditions held.
-    pub(crate) async fn write(
-        &self,
-        conditions: &[v1::Condition],
-        mutations: &[v1::Mutation],
-    ) -> Result<bool, DirectoryError> {
-        let ask = |mut kv: KvClient<Channel>| {
-            let (conditions, mutations) = (conditions.to_vec(), mutations.to_vec());
-            // Without a number: sent twice, the second one finds its condition not to hold, which is looked at again.
-            let request = v1::WriteRequest { header: Some(header()), conditions, mutations, durability: 0 };
-            async move { Ok(kv.write(within(request, CALL)).await?.into_inner().condition_failed.is_none()) }
-        };
-        self.call(ask).await
+    #[inline(never)]
+    pub(crate) fn write<'a>(
+        &'a self,
+        conditions: &'a [v1::Condition],
+        mutations: &'a [v1::Mutation],
+    ) -> BoxFuture<'a, Result<bool, DirectoryError>> {
+        Box::pin(async move {
+            let ask = |mut kv: KvClient<Channel>| {
+                let (conditions, mutations) = (conditions.to_vec(), mutations.to_vec());
+                // Without a number: sent twice, the second one finds its condition not to hold, which is looked at again.
+                let request = v1::WriteRequest { header: Some(header()), conditions, mutations, durability: 0 };
+                async move { Ok(kv.write(within(request, CALL)).await?.into_inner().condition_failed.is_none()) }
+            };
+            self.call(ask).await
+        })
     }
 
-    async fn scan(
+    #[inline(never)]
+    fn scan(
         &self,
         start: Bytes,
         end: Bytes,
         reverse: bool,
         limit: u64,
-    ) -> Result<Vec<v1::Record>, DirectoryError> {
-        let stale = v1::ReadOptions { consistency: v1::Consistency::Stale.into(), max_staleness_ms: MAX_STALENESS_MS };
-        let read = self.is_stale.then_some(stale);
-        let ask = |mut kv: KvClient<Channel>| {
-            let (start, end) = (start.clone(), end.clone());
-            let request =
-                v1::ScanRequest { header: Some(header()), start, end, reverse, limit, keys_only: false, read };
-            async move {
-                let mut stream = kv.scan(within(request, CALL)).await?.into_inner();
-                let mut records = Vec::new();
-                while let Some(chunk) = stream.message().await? {
-                    records.extend(chunk.records);
+    ) -> BoxFuture<'_, Result<Vec<v1::Record>, DirectoryError>> {
+        Box::pin(async move {
+            let stale =
+                v1::ReadOptions { consistency: v1::Consistency::Stale.into(), max_staleness_ms: MAX_STALENESS_MS };
+            let read = self.is_stale.then_some(stale);
+            let ask = |mut kv: KvClient<Channel>| {
+                let (start, end) = (start.clone(), end.clone());
+                let request =
+                    v1::ScanRequest { header: Some(header()), start, end, reverse, limit, keys_only: false, read };
+                async move {
+                    let mut stream = kv.scan(within(request, CALL)).await?.into_inner();
+                    let mut records = Vec::new();
+                    while let Some(chunk) = stream.message().await? {
+                        records.extend(chunk.records);
+                    }
+                    Ok(records)
                 }
-                Ok(records)
-            }
-        };
-        if self.is_stale { self.race(ask).await } else { self.call(ask).await }
+            };
+            if self.is_stale { self.race(ask).await } else { self.call(ask).await }
+        })
     }
 
     /// Calls all nodes of the meta shard at once, and returns the first success.

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use prometheus::IntCounter;
 use thermocline_cluster::Cluster;
 use thermocline_engine::{Engine, KeyRange, WriteObserver, chain};
@@ -56,13 +57,24 @@ struct Sweeper {
 }
 
 /// Sweeps the shards that this node leads, until the future is dropped.
-pub async fn run(cluster: Arc<Cluster>, store: Arc<Store>, redis: Option<Arc<Frontend>>, metrics: ExpiryMetrics) {
-    let schedule = Arc::new(Schedule::new());
-    if let Err(error) = cluster.host.store().observe_writes(Arc::<Schedule>::clone(&schedule)) {
-        tracing::error!(%error, "cannot start the expiry sweeper; expired records keep their space");
-        return;
-    }
-    let sweeper = Sweeper { cluster, store, redis, schedule, metrics };
+#[inline(never)]
+pub fn run(
+    cluster: Arc<Cluster>,
+    store: Arc<Store>,
+    redis: Option<Arc<Frontend>>,
+    metrics: ExpiryMetrics,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let schedule = Arc::new(Schedule::new());
+        if let Err(error) = cluster.host.store().observe_writes(Arc::<Schedule>::clone(&schedule)) {
+            tracing::error!(%error, "cannot start the expiry sweeper; expired records keep their space");
+            return;
+        }
+        sweep_shards(Sweeper { cluster, store, redis, schedule, metrics }).await;
+    })
+}
+
+async fn sweep_shards(sweeper: Sweeper) {
     let mut clocks = BTreeMap::new();
     loop {
         sleep(INTERVAL).await;
