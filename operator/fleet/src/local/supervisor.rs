@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use tokio::time::MissedTickBehavior;
 
@@ -12,7 +13,7 @@ use super::home::{LocalHome, LocalHomeError};
 use super::layout::Layout;
 use super::lock::{LockError, SupervisorLock};
 use crate::chain;
-use crate::controller::Controller;
+use crate::controller::{Controller, Round};
 
 /// Between two rounds where nothing is heard.
 const ROUND: Duration = Duration::from_millis(250);
@@ -62,7 +63,7 @@ pub async fn supervise(
         // A round asks nodes, and may wait for one: whoever wants the end does not.
         let round = tokio::select! {
             () = &mut stop => break,
-            round = controller.round() => round,
+            round = reconcile(&mut controller) => round,
         };
         match round {
             Ok(round) => {
@@ -99,10 +100,22 @@ pub async fn supervise(
     }
     tracing::info!("shutting down the nodes");
     drain(&home).await?;
-    controller.tell().await?;
+    write_statuses(&mut controller).await?;
     tracing::info!("the local cluster has stopped");
     drop(lock);
     Ok(Stopped::Drained)
+}
+
+/// Boxed, so that it is compiled here and not again in each crate that awaits it.
+#[inline(never)]
+fn reconcile(controller: &mut Controller<LocalHome>) -> BoxFuture<'_, Result<Round, LocalHomeError>> {
+    Box::pin(controller.round())
+}
+
+/// Boxed like [`reconcile`].
+#[inline(never)]
+fn write_statuses(controller: &mut Controller<LocalHome>) -> BoxFuture<'_, Result<(), LocalHomeError>> {
+    Box::pin(controller.tell())
 }
 
 async fn drain(home: &LocalHome) -> Result<(), LocalHomeError> {
@@ -122,7 +135,7 @@ pub async fn stop_leftovers(layout: Layout, program: PathBuf, clock: fn() -> Tim
     let home = Arc::new(LocalHome::open(layout, program, clock)?);
     drain(&home).await?;
     let mut controller = Controller::new(Arc::clone(&home), clock).await?;
-    controller.tell().await?;
+    write_statuses(&mut controller).await?;
     drop(lock);
     Ok(())
 }
