@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::channel::mpsc;
-use futures::future::{join4, try_join};
+use futures::future::{BoxFuture, join4, try_join};
 use jiff::Timestamp;
 use thermocline_proto::v1;
 
@@ -60,7 +60,7 @@ pub async fn back_up(
     ensure_restored(&description)?;
     let run = Run { cluster, repository, request, description };
     let lock = Lock::new(&repository.store, Mode::Shared, &request.holder);
-    let summary = lock.during(Box::pin(run.write(&lock, clock))).await?;
+    let summary = lock.during(run.write_boxed(&lock, clock)).await?;
     let started_at_seconds = summary.started_at.as_second();
     let report = v1::RecordBackupRequest { header: header(&run.description), started_at_seconds };
     let send = |mut client: Client, request| async move { client.record_backup(request).await };
@@ -78,6 +78,12 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
+    /// Boxed, so that it is compiled here and not again in each crate that awaits it.
+    #[inline(never)]
+    fn write_boxed<'a>(&'a self, lock: &'a Lock<'_>, clock: fn() -> Timestamp) -> BoxFuture<'a, Result<Summary>> {
+        Box::pin(self.write(lock, clock))
+    }
+
     /// The backup of an earlier attempt of this request.
     async fn existing(&self) -> Result<Option<Summary>> {
         let (name, location) = (&self.request.name, &self.repository.store.location);

@@ -1,6 +1,7 @@
 //! Checks a restore and pins its source, before the cluster changes.
 
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use thermocline_proto::v1::{ClusterDescription, RestoreState};
 
@@ -65,16 +66,29 @@ impl<'a> RestorePlan<'a> {
         options: RestoreOptions,
         clock: fn() -> Timestamp,
     ) -> Result<Self> {
-        let mut pin = None;
-        match Box::pin(Self::prepare(cluster, repository, options, clock, &mut pin)).await {
-            Ok(plan) => Ok(Self { pin, ..plan }),
-            Err(error) => {
-                if let Some(pin) = pin {
-                    pin.release().await;
+        Self::new_boxed(cluster, repository, options, clock).await
+    }
+
+    /// Boxed, so that it is compiled here and not again in each crate that awaits it.
+    #[inline(never)]
+    fn new_boxed(
+        cluster: &'a Cluster,
+        repository: &'a Repository,
+        options: RestoreOptions,
+        clock: fn() -> Timestamp,
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let mut pin = None;
+            match Box::pin(Self::prepare(cluster, repository, options, clock, &mut pin)).await {
+                Ok(plan) => Ok(Self { pin, ..plan }),
+                Err(error) => {
+                    if let Some(pin) = pin {
+                        pin.release().await;
+                    }
+                    Err(error)
                 }
-                Err(error)
             }
-        }
+        })
     }
 
     async fn prepare(

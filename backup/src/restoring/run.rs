@@ -1,5 +1,6 @@
 //! Carries out a plan: fences clients, deletes, loads, and lifts the fence.
 
+use futures::future::BoxFuture;
 use serde::Serialize;
 use thermocline_proto::v1::RestoreState;
 
@@ -34,13 +35,19 @@ impl RestorePlan<'_> {
             self.pin = Some(Pin::write(store, &holder, &self.summary.name, Stage::Loading).await?);
             planning.release().await;
         }
-        let outcome = Box::pin(self.change_cluster()).await;
+        let outcome = self.change_cluster_boxed().await;
         match (&outcome, self.pin.take()) {
             (Ok(_), Some(_)) => pin::release_all(store, &holder).await,
             (Err(error), Some(pin)) if !self.may_be_unfinished(error).await => pin.release().await,
             _ => {}
         }
         outcome
+    }
+
+    /// Boxed, so that it is compiled here and not again in each crate that awaits it.
+    #[inline(never)]
+    fn change_cluster_boxed(&self) -> BoxFuture<'_, Result<Restored>> {
+        Box::pin(self.change_cluster())
     }
 
     async fn may_be_unfinished(&self, error: &Error) -> bool {
