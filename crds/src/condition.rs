@@ -103,7 +103,7 @@ documented! {
     /// The conditions that describe the room for more data.
     #[non_exhaustive]
     pub enum CapacityCondition {
-        /// The pool cannot grow any further. Only a pool with `spec.autoscaling` has it.
+        /// The pool cannot grow any further, or an expansion has stalled. Only a pool with `spec.autoscaling` has it.
         ScalingLimited,
         /// No node reports that its filters and indexes have outgrown its memory. Absent from a cluster or pool until one does.
         FiltersFit,
@@ -118,7 +118,7 @@ documented! {
         WithinLimits,
         /// The pool has reached the limits of `spec.autoscaling`.
         MaximumReached,
-        /// The slowest tier's volumes do not expand, and the pool may add no node.
+        /// An expansion of the slowest tier has stalled, or its StorageClass allows none and the pool may add no node.
         CannotExpand,
         /// Cold reads also read filters and indexes from the device. The message gives the memory that avoids this.
         FiltersExceedMemory,

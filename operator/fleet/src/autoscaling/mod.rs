@@ -117,10 +117,10 @@ impl Scaler {
             expects_room && (pool.needs_room(member) || capacity.saturating_sub(used) < BURST_BYTES)
         });
         let (reason, outlook) = match next {
-            Some(_) => (CapacityReason::WithinLimits, "the pool can grow"),
-            None if is_stalled => {
-                (CapacityReason::CannotExpand, "a volume stays smaller than that; check it, or raise maxReplicas")
+            _ if is_stalled => {
+                (CapacityReason::CannotExpand, "a volume stays smaller than that; check its device or its PVC's events")
             }
+            Some(_) => (CapacityReason::WithinLimits, "the pool can grow"),
             None if larger.is_some() => {
                 (CapacityReason::CannotExpand, "its StorageClass does not allow volume expansion; raise maxReplicas")
             }

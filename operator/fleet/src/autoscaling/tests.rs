@@ -101,6 +101,7 @@ fn an_expansion_is_awaited_until_it_times_out() {
     let mut scene = Scene { volume: Some(Volume::new(100 * GIB, 80 * GIB, true)), ..Scene::new(1000, 4) };
     let steps = [0, 599, 600, 630].map(|second| scene.at(second, &[90; 3]).step);
     assert_eq!(steps, [None, None, None, Some(Step::Replicas(4))]);
+    assert_eq!(scene.at(631, &[90; 3]).reason, CapacityReason::CannotExpand);
 }
 
 #[test]

@@ -86,9 +86,10 @@ impl<H: Home> Controller<H> {
         let limits = Limits::of(&pool.extensions().autoscaling?);
         let staying = desired.nodes.iter().filter(|(_, node)| node.pool == object.name() && !node.leaves);
         let tier = staying.clone().find_map(|(_, node)| node.tiers.tiers.last())?;
-        let members = staying.map(|(name, _)| Member {
+        let members = staying.map(|(name, node)| Member {
             name,
-            status: statuses.get(name),
+            // A node that has not applied the last step would ask for one after the other.
+            status: statuses.get(name).filter(|status| status.tiers_generation == node.tiers.generation),
             volume: self.home.volume(name, &tier.name),
         });
         Some(Pool { limits, tier: &tier.name, tier_bytes: tier.size_bytes, members: members.collect() })

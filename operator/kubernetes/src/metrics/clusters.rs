@@ -94,7 +94,7 @@ impl Gauges {
             )?,
             scaling_limited: gauge(
                 "thermocline_pool_scaling_limited",
-                "1 while a StoragePool with autoscaling cannot grow any further, else 0.",
+                "1 while the StoragePool's ScalingLimited condition is true, else 0.",
                 &["pool"],
             )?,
             prices: gauge(
