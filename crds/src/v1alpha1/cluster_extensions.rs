@@ -9,13 +9,15 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{FieldError, RestoreFrom, field};
+use super::{FieldError, RestoreFrom, field, sized};
 use crate::quantity::ByteSize;
-use crate::schema::{positive_byte_size, secret_name, time_span};
+use crate::schema::{at_least, byte_size, positive_byte_size, secret_name, time_span};
 use crate::time_span::TimeSpan;
 
+const LEAST_SNAPSHOT_RATE: &str = "1Mi";
+
 /// Further fields of a StorageCluster's `spec`.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ClusterExtensions {
@@ -47,6 +49,12 @@ pub struct ClusterExtensions {
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
     #[schemars(schema_with = "positive_byte_size")]
     pub batch_get_limit: Option<String>,
+    /// Rate limit of all snapshots that one node sends for repairs and shard moves, at least `1Mi`. A change causes a rolling restart.
+    /// Default: `256Mi`.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
+    #[schemars(schema_with = "byte_size")]
+    #[x_kube(validation = at_least(LEAST_SNAPSHOT_RATE))]
+    pub snapshot_bytes_per_second: Option<String>,
     /// Replies to the Redis command `CLUSTER`. A change causes a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redis_cluster: Option<RedisCluster>,
@@ -119,9 +127,16 @@ impl ClusterExtensions {
         self.batch_get_limit.as_ref().map(|text| field("spec.batchGetLimit", text)).transpose()
     }
 
+    /// The parsed `snapshotBytesPerSecond`.
+    pub fn snapshot_rate(&self) -> Result<Option<ByteSize>, FieldError> {
+        let parse = |text| sized("spec.snapshotBytesPerSecond", text, LEAST_SNAPSHOT_RATE, None);
+        self.snapshot_bytes_per_second.as_deref().map(parse).transpose()
+    }
+
     /// Parses the texts that the schema cannot check.
     pub(crate) fn validate(&self) -> Result<(), FieldError> {
         self.batch_get_size()?;
+        self.snapshot_rate()?;
         self.tls.as_ref().map(Tls::lifetime).transpose().map(drop)
     }
 }

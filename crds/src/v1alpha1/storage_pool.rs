@@ -95,7 +95,8 @@ pub struct Replication {
     /// omitted, because it must be true for `data: 2` and false otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<bool>,
-    /// Target size of a shard, at least `1Mi`. Defaults to `4Gi`. A shard over twice this size is split in every policy
+    /// Target size of a shard, at least `1Mi`. Defaults to 1/512 of the largest node, but at most 1/16 of the smallest
+    /// and at least `4Gi`. A shard over twice this size is split in every policy
     /// mode, because a split moves no data.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
     #[schemars(schema_with = "byte_size")]

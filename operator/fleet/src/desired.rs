@@ -274,6 +274,7 @@ fn add_pool(
         run.edit_sections(|sections| {
             (sections.redis, sections.read_confirmation) = (redis, parts.read_confirmation);
             sections.batch_get_limit.clone_from(&parts.batch_get_limit);
+            sections.snapshot_rate.clone_from(&parts.snapshot_rate);
             sections.disables_redis_cluster = parts.redis_cluster.enabled == Some(false);
             sections.announced_host.clone_from(&parts.redis_cluster.announced_host);
         });

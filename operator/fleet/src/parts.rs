@@ -23,6 +23,7 @@ pub(crate) struct Parts<'a> {
     pub(crate) redis_port: Option<u16>,
     pub(crate) read_confirmation: Option<ReadConfirmation>,
     pub(crate) batch_get_limit: Option<String>,
+    pub(crate) snapshot_rate: Option<String>,
     pub(crate) redis_cluster: RedisCluster,
     pub(crate) policies: Vec<(&'a MigrationPolicy, ValidatedPolicy)>,
     /// The objects of nodes, with whether they are to go and what they told last.
@@ -44,6 +45,7 @@ impl<'a> Parts<'a> {
             redis_port: None,
             read_confirmation: None,
             batch_get_limit: None,
+            snapshot_rate: None,
             redis_cluster: RedisCluster::default(),
             policies: Vec::new(),
             nodes: BTreeMap::new(),
@@ -61,6 +63,7 @@ impl<'a> Parts<'a> {
                     parts.redis_port = spec.listeners.redis;
                     parts.read_confirmation = spec.read_confirmation;
                     parts.batch_get_limit = spec.batch_get_size().ok().flatten().map(|size| size.to_string());
+                    parts.snapshot_rate = spec.snapshot_rate().ok().flatten().map(|rate| rate.to_string());
                     parts.redis_cluster = spec.redis_cluster.unwrap_or_default();
                     parts.clusters.insert(object.name(), cluster);
                     parts.uids.insert(object.name(), object.metadata().uid.clone().unwrap_or_default());

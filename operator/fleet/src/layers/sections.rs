@@ -9,7 +9,7 @@ use serde_json::json;
 use thermocline_crds::v1alpha1::{Layer, ReadConfirmation};
 use thermocline_node_config::{
     ANNOUNCED_HOST_VARIABLE, ArchiveConfig, AuthorityConfig, BATCH_GET_LIMIT_VARIABLE, EdgeConfig,
-    READ_CONFIRMATION_VARIABLE, REDIS_CLUSTER_VARIABLE, RedisConfig,
+    READ_CONFIRMATION_VARIABLE, REDIS_CLUSTER_VARIABLE, RedisConfig, SNAPSHOT_RATE_VARIABLE,
 };
 
 use crate::desired::run_of;
@@ -33,6 +33,8 @@ pub(crate) struct Sections {
     pub(crate) read_confirmation: Option<ReadConfirmation>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) batch_get_limit: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) snapshot_rate: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) disables_redis_cluster: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -91,6 +93,7 @@ impl NodeRun {
         let all = [
             (READ_CONFIRMATION_VARIABLE, sections.read_confirmation.map(|by| spelled(by).to_owned())),
             (BATCH_GET_LIMIT_VARIABLE, sections.batch_get_limit),
+            (SNAPSHOT_RATE_VARIABLE, sections.snapshot_rate),
             (REDIS_CLUSTER_VARIABLE, sections.disables_redis_cluster.then(|| false.to_string())),
             (ANNOUNCED_HOST_VARIABLE, sections.announced_host),
         ];

@@ -75,10 +75,12 @@ fn protocol_settings_restart_only_the_nodes_that_use_them_and_add_no_field_that_
     };
     let before = nodes("");
     assert_eq!(nodes("redisCluster: {enabled: true},"), before);
-    for (name, node) in nodes("batchGetLimit: 4194304, redisCluster: {enabled: false, announcedHost: cache},") {
+    for (name, node) in nodes(
+        "batchGetLimit: 4194304, snapshotBytesPerSecond: 1Gi, redisCluster: {enabled: false, announcedHost: cache},",
+    ) {
         let (old, new) = (&before[&name].run, &node.run);
         let expected: &[&str] = match node.pool.as_str() {
-            "main" => &["4Mi", "false", "cache"],
+            "main" => &["4Mi", "1Gi", "false", "cache"],
             "edge" => &["4Mi"],
             _ => &[],
         };
