@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 /// Memory limit for each arena of glibc. jemalloc returns free pages by itself, so it may have twice as many.
 const BYTES_PER_ARENA: u64 = 256 << 20;
 /// The free blocks that a thread caches, by block size. The small cache is the process's default.
-const SMALL_THREAD_CACHE: &CStr = c"1-256:64|257-4096:8|4097-16384:2";
+const SMALL_THREAD_CACHE: &CStr = c"1-256:64|257-1280:32|1281-4096:8|4097-16384:2";
 /// Holds the blocks of a batch of requests, and about 3 MiB at most.
 const LARGE_THREAD_CACHE: &CStr = c"1-256:200|257-4096:64|4097-16384:16";
 /// The memory limit for each core from which workers get large caches.
