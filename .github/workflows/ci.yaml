@@ -22,3 +22,5 @@ jobs:
         with:
           persist-credentials: false
       - run: .ci/run
+        env:
+          CI_MINUTES: 110
