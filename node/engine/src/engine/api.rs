@@ -160,6 +160,16 @@ impl Engine {
         self.components.reader.snapshot()
     }
 
+    /// As [`snapshot`](Self::snapshot), but its reads see later writes, and it costs loads nothing. For estimates.
+    /// Internal to Thermocline.
+    ///
+    /// # Errors
+    /// When buffered writes cannot be written first.
+    #[doc(hidden)]
+    pub fn live_view(&self) -> Result<Snapshot<'_>> {
+        self.components.reader.live_view()
+    }
+
     /// Copies the store as it is now into a new or empty directory, where it opens like any store.
     ///
     /// # Errors

@@ -48,12 +48,12 @@ impl Reader {
     }
 
     pub(crate) fn outer_key(&self, range: &KeyRange, last: bool) -> Result<Option<Bytes>> {
-        self.at_end(&self.snapshot()?, range, last)
+        self.at_end(&self.live_view()?, range, last)
     }
 
     /// A key with about as many bytes of the range before it as from it on; `None` where the range has fewer than two keys.
     pub(crate) fn middle_key(&self, range: &KeyRange) -> Result<Option<Bytes>> {
-        let snapshot = self.snapshot()?;
+        let snapshot = self.live_view()?;
         let whole: u64 = self.storage.tier_bytes(range)?.iter().sum();
         if whole < READ_BELOW_BYTES {
             return self.middle_by_reading(&snapshot, range);

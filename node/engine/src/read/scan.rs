@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rocksdb::SnapshotWithThreadMode;
+use rocksdb::{ReadOptions, SnapshotWithThreadMode};
 
 use super::Reader;
 use super::held::Cursor;
@@ -86,7 +86,8 @@ impl Reach {
 pub struct Snapshot<'a> {
     pub(crate) reader: &'a Reader,
     quarantine: QuarantineView<'a>,
-    snapshot: SnapshotWithThreadMode<'a, rocksdb::DB>,
+    /// `None` in a [live view](Reader::live_view).
+    snapshot: Option<SnapshotWithThreadMode<'a, rocksdb::DB>>,
     taken: Duration,
     /// The write stamp from just before it was taken.
     stamp: u64,
@@ -116,13 +117,21 @@ enum Source<'a> {
 impl Reader {
     /// The store as it is now, buffered writes included.
     pub(crate) fn snapshot(&self) -> Result<Snapshot<'_>> {
+        let mut view = self.live_view()?;
+        view.snapshot = Some(self.storage.database.raw().snapshot());
+        Ok(view)
+    }
+
+    /// For estimates: each read sees the store as it is by then. While a real snapshot is open, every ingested file gets a sequence
+    /// number, and RocksDB later rewrites it. Iterators open from the fastest tier down, so a demotion hides no record.
+    pub(crate) fn live_view(&self) -> Result<Snapshot<'_>> {
         let stamp = self.locks.stripes.write_stamp();
         self.storage.buffered.flush(&self.storage.database)?;
         Ok(Snapshot {
             reader: self,
             stamp,
             quarantine: self.storage.quarantine.view(),
-            snapshot: self.storage.database.raw().snapshot(),
+            snapshot: None,
             taken: self.storage.environment.clock.monotonic(),
         })
     }
@@ -155,7 +164,7 @@ impl<'a> Snapshot<'a> {
         let data_key = keys::encode(key);
         let probe = self.reader.storage.descend(key, &self.quarantine, |tier| {
             let mut options = read_options(tier, reach);
-            options.set_snapshot(&self.snapshot);
+            self.bind(&mut options);
             self.reader.storage.probe_tier(tier, &data_key, &options, reach)
         })?;
         Ok(probe.map(|found| found?.into_live()))
@@ -227,8 +236,15 @@ impl<'a> Snapshot<'a> {
     /// # Errors
     /// When they cannot be read.
     pub fn caller_records(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
-        let records = self.snapshot.raw_iterator_cf(self.reader.storage.database.meta());
-        caller_records(records, prefix)
+        let (database, mut options) = (&self.reader.storage.database, ReadOptions::default());
+        self.bind(&mut options);
+        caller_records(database.raw().raw_iterator_cf_opt(database.meta(), options), prefix)
+    }
+
+    fn bind(&self, options: &mut ReadOptions) {
+        if let Some(snapshot) = &self.snapshot {
+            options.set_snapshot(snapshot);
+        }
     }
 
     /// Lets reads pass the lost ranges within `range`, and returns them.
@@ -286,7 +302,7 @@ impl<'a> Snapshot<'a> {
             }
         }
         if Guard::ScanSnapshot.on() {
-            read.set_snapshot(&self.snapshot);
+            self.bind(&mut read);
         }
         self.reader.storage.database.raw().raw_iterator_cf_opt(self.reader.storage.database.tier(tier), read)
     }

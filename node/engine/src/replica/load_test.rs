@@ -60,3 +60,14 @@ fn loaded_json_and_random_text_take_at_most_a_tenth_more_than_moved_records() {
         assert!(loaded > 0 && loaded <= moved + moved / 10, "{loaded} bytes against {moved}");
     }
 }
+
+#[test]
+fn a_load_is_hidden_from_a_snapshot_but_needs_no_sequence_number_beside_a_live_view() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path(), 2);
+    let view = engine.live_view().unwrap();
+    assert!(!engine.storage().database.has_snapshot_from(u64::MAX));
+    let snapshot = engine.snapshot().unwrap();
+    engine.load(&[cold(1, b"loaded")], 1).unwrap();
+    assert_eq!([view, snapshot].map(|read| read.get(&1_u32.to_be_bytes()).unwrap().is_some()), [true, false]);
+}

@@ -56,13 +56,13 @@ impl Source for LiveRecords<'_> {
         self.engine.outer_key(range, last)
     }
 
-    /// Each call has its own snapshot, so a long estimate pins no files.
+    /// Each call has its own iterators, so a long estimate pins no files.
     fn count(&self, range: &KeyRange) -> Result<RecordCount, EngineError> {
         if self.stop.is_cancelled() {
             return Err(EngineError::Cancelled);
         }
-        let (snapshot, mut count) = (self.engine.snapshot()?, RecordCount::default());
-        for found in snapshot.peek_scan(range, ScanOptions::default()) {
+        let (view, mut count) = (self.engine.live_view()?, RecordCount::default());
+        for found in view.peek_scan(range, ScanOptions::default()) {
             let (key, record) = found?;
             let attributes = record.value.attributes();
             if is_expired(attributes.expires_at_ms, self.now_ms) {
