@@ -1,13 +1,31 @@
 //! Work that takes seconds and more, and that nobody who waits for an answer is to notice: ranges are exported, looked through
 //! and hashed on threads that leave the processor to all others.
 
+use std::cell::Cell;
 use std::io;
 use std::thread;
 
 /// Of a core that is wanted such a thread gets about a tenth: a copy still arrives where a machine is always busy.
 pub(crate) const NICENESS: i32 = 10;
-/// A repair gets about a quarter. Several run at once, and at full priority they would crowd out the clients.
-pub(crate) const URGENT_NICENESS: i32 = 5;
+/// A repair gets about a sixth. Several run at once, and at full priority they would crowd out the clients.
+pub(crate) const URGENT_NICENESS: i32 = 7;
+/// A repair yields after so many bytes of records.
+const TURN_BYTES: usize = 32 << 10;
+
+thread_local! {
+    /// The bytes done in this turn. `None` unless the thread works for a repair.
+    static TURN: Cell<Option<usize>> = const { Cell::new(None) };
+}
+
+/// Lets waiting threads run at the end of a repair's turn. Whatever its priority, a running thread keeps its core for a time
+/// slice, and a replicated write would wait for one at each hop.
+pub(crate) fn yield_after(bytes: usize) {
+    let Some(done) = TURN.get() else { return };
+    TURN.set(Some((done + bytes) % TURN_BYTES));
+    if done + bytes >= TURN_BYTES {
+        thread::yield_now();
+    }
+}
 
 /// Makes the calling thread one that gives way to all others, for good: to be called on threads of one's own.
 pub fn give_way() {
@@ -15,6 +33,7 @@ pub fn give_way() {
 }
 
 pub(crate) fn lower_priority(niceness: i32) {
+    TURN.set((niceness == URGENT_NICENESS).then_some(0));
     let niceness = rustix::process::getpriority_process(None).map_or(niceness, |current| current.max(niceness));
     // Of no process but this thread: so Linux reads it.
     if let Err(error) = rustix::process::setpriority_process(None, niceness) {

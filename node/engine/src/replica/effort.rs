@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use crate::aside::{NICENESS, URGENT_NICENESS, aside, lower_priority};
+use crate::aside::{NICENESS, URGENT_NICENESS, aside, lower_priority, yield_after};
 use crate::error::{EngineError, Result};
 use crate::storage::Storage;
 
@@ -67,6 +67,7 @@ impl<'a> Breaks<'a> {
 
     /// So many more bytes are done.
     pub(super) fn after(&mut self, bytes: usize) -> Result<()> {
+        yield_after(bytes);
         self.bytes += bytes;
         if self.effort == Effort::Full || self.bytes < STEP_BYTES {
             return Ok(());

@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::export::ExportPart;
 use super::hash::RangeHasher;
 use super::manifest::{ExportFile, ExportManifest, FILE, FORMAT, HEAT_FILE};
+use crate::aside::yield_after;
 use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind, RecordRef};
@@ -133,6 +134,7 @@ impl Packing {
 
     pub(super) fn add(&mut self, reader: &Reader, data_key: &[u8], record: RecordRef<'_>, tier: usize) -> Result<()> {
         let RecordRef { kind, version, attributes, payload } = record;
+        yield_after(data_key.len() + payload.len());
         if kind == RecordKind::Tombstone {
             return Ok(());
         }
