@@ -9,10 +9,12 @@ const MAX_SEGMENT_BYTES: u64 = 4 << 20;
 const MIN_SEGMENTS: u64 = 8;
 /// A segment is retired early once at most one part in so many is live.
 const NEARLY_DEAD: u64 = 128;
+/// Entries of this mean size, such as those of a restore, would take as much disk in RocksDB, and are soon purged.
+const BULK_ENTRY_BYTES: u64 = 256 << 10;
 
 #[derive(Debug, Clone, Copy)]
 pub(in crate::log) struct Limits {
-    /// Of all segment files, including spares.
+    /// Of all segment files, including spares, without live bulk entries.
     pub(super) total_bytes: u64,
     pub(super) segment_bytes: u64,
     indexed_entries: usize,
@@ -32,10 +34,11 @@ pub(super) fn due(segments: &[(u64, Live)], limits: Limits, is_space_short: bool
     let mut total: u64 = segments.iter().map(|(bytes, _)| bytes).sum();
     let mut live_bytes: u64 = segments.iter().map(|(_, live)| live.bytes).sum();
     let mut entries: usize = segments.iter().map(|(_, live)| live.entries).sum();
+    let mut bulk: u64 = segments.iter().map(|(_, live)| bulk_bytes(*live)).sum();
     let (mut count, mut copied) = (0, 0);
     for &(bytes, live) in segments {
         // The active segment and its successor count too.
-        let is_due = total + 2 * limits.segment_bytes > limits.total_bytes
+        let is_due = total + 2 * limits.segment_bytes > (limits.total_bytes + bulk).min(MAX_TOTAL_BYTES)
             || entries > limits.indexed_entries
             || live.bytes <= bytes / NEARLY_DEAD
             || (is_space_short && live_bytes < total / 2);
@@ -49,8 +52,13 @@ pub(super) fn due(segments: &[(u64, Live)], limits: Limits, is_space_short: bool
         total -= bytes;
         live_bytes -= live.bytes;
         entries -= live.entries;
+        bulk -= bulk_bytes(live);
     }
     (count, copied)
+}
+
+const fn bulk_bytes(live: Live) -> u64 {
+    if live.bytes >= live.entries as u64 * BULK_ENTRY_BYTES { live.bytes } else { 0 }
 }
 
 #[cfg(test)]
@@ -79,6 +87,15 @@ mod tests {
         assert_eq!(due_of(&[MIB; 6], 100, false), (0, 0));
         assert_eq!(due_of(&[MIB; 9], 100, false), (1, MIB));
         assert_eq!(due_of(&[MIB; 6], 59, false), (1, MIB));
+    }
+
+    #[test]
+    fn bulk_entries_are_copied_only_to_free_dead_segments_or_at_the_hard_limit() {
+        let limits = Limits::new(Some(8 * MIB), 1000);
+        let (live, dead) = ((4 * MIB, Live { entries: 1, bytes: 4 * MIB }), (4 * MIB, Live { entries: 0, bytes: 0 }));
+        assert_eq!(due(&[live; 20], limits, false), (0, 0));
+        assert_eq!(due(&[live, dead, dead, live], limits, false), (3, 4 * MIB));
+        assert_eq!(due(&[live; 128], limits, false), (1, 4 * MIB));
     }
 
     #[test]
