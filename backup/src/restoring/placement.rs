@@ -16,7 +16,9 @@ use crate::ranges::RangeSet;
 
 /// Less data loads faster than its shards split.
 const PARALLEL_BYTES: u64 = 64 << 20;
-const SHARDS_PER_NODE: u64 = 3;
+const SHARDS_PER_NODE: u64 = 4;
+/// A new shard must elect a leader before it can split. So up to this many parts are split off one shard in turn, from its end.
+const SERIAL_PARTS: u64 = 16;
 /// Splits stay on their nodes, which hold at most 1000 replicas. The planner splits further as the data arrives.
 const MAX_SHARDS: u64 = 256;
 const MIN_SHARD_BYTES: u64 = 8 << 20;
@@ -81,7 +83,7 @@ impl Incoming {
         let wanted = (placement.nodes.len() as u64 * SHARDS_PER_NODE).clamp(1, MAX_SHARDS);
         let limit = (self.total_bytes / wanted).max(MIN_SHARD_BYTES);
         let may_change = |shard: &ShardPlacement| self.is_empty(shard) || self.split_key(shard, limit).is_some();
-        if !is_complete(&placement.shards) || shards.iter().any(|shard| shard.busy && may_change(shard)) {
+        if shards.iter().any(|shard| shard.busy && may_change(shard)) {
             return Some(Vec::new());
         }
         let mut changes = Vec::new();
@@ -89,6 +91,9 @@ impl Incoming {
             changes.extend(self.split_key(shard, limit).map(|at| request(shard, Change::Split(v1::SplitShard { at }))));
         }
         if changes.is_empty() {
+            if !is_complete(&placement.shards) {
+                return Some(Vec::new());
+            }
             changes = self.moves(placement, &shards);
         }
         changes.truncate(CHANGES_PER_ROUND);
@@ -135,12 +140,14 @@ impl Incoming {
         if let Some(bound) = bounds.find(|bound| shard.start < **bound && **bound < shard.end) {
             return Some(bound.clone());
         }
-        let total = Some(self.bytes_in(shard)).filter(|total| *total > limit)?;
+        let total = self.bytes_in(shard);
+        let parts = Some((total + limit / 2) / limit).filter(|parts| *parts > 1)?;
+        let kept_parts = if parts > SERIAL_PARTS { parts / 2 } else { parts - 1 };
         let (mut left, mut candidates) = (0_u64, Vec::new());
         for pair in self.within(shard).windows(2) {
             left += pair[0].1;
             if pair[0].0 < pair[1].0 {
-                candidates.push((left.abs_diff(total / 2), &pair[1].0));
+                candidates.push((left.abs_diff(total / parts * kept_parts), &pair[1].0));
             }
         }
         candidates.into_iter().min().map(|(_, key)| key.clone())
@@ -335,9 +342,20 @@ mod tests {
         for node in 0..3 {
             let stored = placement.shards.iter().filter(|shard| data_nodes(shard).contains(&node)).count();
             let led = placement.shards.iter().filter(|shard| shard.leader == node).count();
-            assert!((10..=11).contains(&stored) && (4..=7).contains(&led), "node {node}: {stored}, {led}");
+            assert!((7..=9).contains(&stored) && (3..=5).contains(&led), "node {node}: {stored}, {led}");
         }
         assert_eq!(incoming.revision_bytes(&placement), None);
+    }
+
+    #[test]
+    fn splits_do_not_wait_for_the_elections_of_new_shards() {
+        let (incoming, mut placement) = (incoming(0..120, ranges::all()), cluster(3, 1));
+        for part in (1..12).rev() {
+            let (_, change) = incoming.next_round(&placement).unwrap().remove(0);
+            apply(&mut placement.shards, change);
+            assert_eq!(placement.shards.pop().unwrap().start, key(part * 10));
+        }
+        assert!(incoming.next_round(&placement).unwrap().is_empty());
     }
 
     #[test]

@@ -206,8 +206,9 @@ impl<'a> Target<'a> {
                 tracing::error!(cause, "cannot spread the shards; the load continues with their current placement");
                 break;
             }
+            let is_waiting = changes.is_empty();
             failure = self.change_shards(changes).await?.or(failure);
-            sleep(POLL_INTERVAL).await;
+            sleep(if is_waiting || failure.is_some() { POLL_INTERVAL } else { POLL_INTERVAL / 5 }).await;
         }
         Ok(None)
     }
