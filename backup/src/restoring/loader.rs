@@ -21,7 +21,7 @@ use super::{report, size};
 use crate::error::{Error, Result, chain};
 
 /// A killed restore repeats about this much work.
-const ROUND: Duration = Duration::from_secs(10);
+const ROUND: Duration = Duration::from_secs(30);
 /// Each holds a load and its encoding in memory.
 const MAX_LANES: usize = 16;
 
