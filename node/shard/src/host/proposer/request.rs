@@ -13,10 +13,14 @@ use super::latches::{Claim, Claimant, Mode};
 use super::{SubmitError, Waiter};
 use crate::evaluation::{Evaluated, read_keys};
 use crate::machine::Answer;
-use crate::operation::{Kind, Operation, Outcome, YIELD_AFTER, answer_of, keys_of, locked_by, range_of, yields};
+use crate::operation::{
+    Kind, Operation, Outcome, Update, YIELD_AFTER, answer_of, hull, keys_of, locked_by, range_of, yields,
+};
 
 /// After this many reruns a program leaves its group, whose other members may be changing which keys it uses.
 const RERUNS_IN_GROUP: u8 = 2;
+/// A sorted batch of an import latches its range from this size on, which costs less than a latch for each key.
+const RANGE_LATCH_CHANGES: usize = 2048;
 
 /// Who waits for a request.
 pub(super) enum Caller {
@@ -175,6 +179,10 @@ impl Claimant for Request {
 /// The later steps of a transaction claim nothing: they change only locked keys, and no request is evaluated on those.
 fn claim_of(kind: Option<&Kind>) -> Claim {
     let (mut keys, mode): (Vec<Bytes>, _) = match kind {
+        Some(Kind::Update(update)) if is_sorted_bulk(update) => {
+            let ends = update.changes.first().into_iter().chain(update.changes.last());
+            return hull(ends.map(|change| &change.key)).map_or_else(|| claim_of(None), |range| range_claim(&range));
+        }
         Some(Kind::Update(update)) => (keys_of(update).cloned().collect(), Mode::Shared),
         Some(Kind::Prepare(prepare)) if prepare.mode() == PrepareMode::Stage => (Vec::new(), Mode::Shared),
         // Later requests must see its locks before they are proposed.
@@ -193,7 +201,29 @@ fn claim_of(kind: Option<&Kind>) -> Claim {
     Claim::Keys(keys, mode)
 }
 
+fn is_sorted_bulk(Update { conditions, changes }: &Update) -> bool {
+    changes.len() >= RANGE_LATCH_CHANGES
+        && conditions.is_empty()
+        && changes.is_sorted_by(|left, right| left.bulk && left.key < right.key)
+}
+
 /// A range that starts among the elements of a collection also claims its head.
 fn range_claim(range: &KeyRange) -> Claim {
     Claim::Range(range.hull(&KeyRange::single(split_point(range.start()))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::operation::{Change, plain};
+
+    #[test]
+    fn a_large_bulk_update_claims_its_range_only_if_it_is_sorted() {
+        let put = |number: usize| Change { bulk: true, ..plain(format!("{number:05}").into(), Some(Bytes::new())) };
+        let mut update = Update { conditions: Vec::new(), changes: (0..RANGE_LATCH_CHANGES).map(put).collect() };
+        let claim = claim_of(Some(&Kind::Update(update.clone())));
+        assert!(matches!(claim, Claim::Range(range) if keys_of(&update).all(|key| range.contains(key))));
+        update.changes.swap(0, 9);
+        assert!(matches!(claim_of(Some(&Kind::Update(update))), Claim::Keys(_, Mode::Shared)));
+    }
 }
