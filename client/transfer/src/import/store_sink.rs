@@ -43,13 +43,14 @@ pub struct StoreSink {
 enum Change {
     /// A key, and its value where it is put and not deleted.
     Plain(Bytes, Option<Bytes>),
-    Typed(TypedRecord),
+    Typed(Box<TypedRecord>),
 }
 
 impl Change {
-    const fn key(&self) -> &Bytes {
+    fn key(&self) -> &Bytes {
         match self {
-            Self::Plain(key, _) | Self::Typed(TypedRecord { key, .. }) => key,
+            Self::Plain(key, _) => key,
+            Self::Typed(record) => &record.key,
         }
     }
 
@@ -122,8 +123,8 @@ impl StoreSink {
     }
 
     /// Fails where it is not certain what was done, or trying again does not help.
-    async fn once(&self, changes: Vec<Change>) -> Result<Attempt, ClientError> {
-        let parts = match self.by_owner(&changes).await {
+    async fn once(&self, mut changes: Vec<Change>) -> Result<Attempt, ClientError> {
+        let parts = match self.by_owner(&mut changes).await {
             Ok(parts) => parts,
             Err(error) if passes(&error) => return Ok(Attempt::Refused(changes, error)),
             Err(error) => return Err(error),
@@ -152,7 +153,7 @@ impl StoreSink {
             match change {
                 Change::Plain(key, Some(value)) => plain.push_put(key.clone(), value.clone()),
                 Change::Plain(key, None) => plain.push_delete(key.clone()),
-                Change::Typed(record) => typed.push(record.clone()),
+                Change::Typed(record) => typed.push(TypedRecord::clone(record)),
             }
         }
         let bytes: u64 = changes.iter().map(Change::bytes).sum();
@@ -174,10 +175,16 @@ impl StoreSink {
         matches!(first, Ok(Ok(None)))
     }
 
-    /// The changes that may be one batch together: those of one shard.
-    async fn by_owner(&self, changes: &[Change]) -> Result<Vec<Vec<Change>>, ClientError> {
+    /// The changes that may be one batch together: those of one shard. A failure leaves `changes` as they are.
+    async fn by_owner(&self, changes: &mut Vec<Change>) -> Result<Vec<Vec<Change>>, ClientError> {
+        if let Some(first) = changes.first() {
+            let range = self.client.owned_with(first.key()).await?;
+            if changes.iter().all(|change| range.contains(change.key())) {
+                return Ok(vec![std::mem::take(changes)]);
+            }
+        }
         let mut parts: BTreeMap<Bytes, (KeyRange, Vec<Change>)> = BTreeMap::new();
-        for change in changes {
+        for change in &*changes {
             let key = change.key();
             if let Some((_, (range, part))) = parts.range_mut(..=key.clone()).next_back()
                 && range.contains(key)
@@ -205,7 +212,7 @@ impl BatchSink for StoreSink {
     }
 
     async fn write_typed(&self, batch: Vec<TypedRecord>) -> Result<u64, ClientError> {
-        self.patiently(batch.into_iter().map(Change::Typed).collect()).await
+        self.patiently(batch.into_iter().map(Box::new).map(Change::Typed).collect()).await
     }
 }
 

@@ -35,6 +35,14 @@ impl JsonRecords {
         Self { selection, position: Position::TopLevel, sequence: Sequence::default(), warned_of_ignored_fields: false }
     }
 
+    /// Whether a line with only a key and a value would now be a record of these.
+    pub fn accepts_plain_line(&self) -> bool {
+        self.position == Position::TopLevel
+            && self.selection.key.is_none()
+            && self.selection.value.is_none()
+            && self.sequence.finish(0).is_ok()
+    }
+
     pub fn next_record<R: Read>(
         &mut self,
         scanner: &mut Scanner<R>,

@@ -7,6 +7,7 @@ mod format;
 mod json_object;
 mod json_records;
 mod line_error;
+mod plain_line;
 mod record_reader;
 mod scanner;
 mod selection;

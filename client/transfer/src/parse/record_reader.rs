@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use super::{CsvRecords, FileFormat, FileRecord, JsonRecords, LineError, Mark, ReadOptions, Scanner};
+use super::{CsvRecords, FileFormat, FileRecord, JsonRecords, LineError, Mark, ReadOptions, Scanner, plain_line};
 
 /// How far the format detection looks for the first character.
 const DETECTION_BYTES: usize = 64 * 1024;
@@ -106,6 +106,14 @@ impl<R: Read> RecordReader<R> {
                 .push(format!("line {line} has an empty key; with --prefix, the prefix alone becomes its key"));
         }
         Ok(record)
+    }
+
+    /// The next key and value, if they can be borrowed from the buffer. `None` leaves the record to [`Self::next_record`].
+    pub fn next_plain(&mut self, max_key_bytes: usize) -> Option<(&[u8], &[u8])> {
+        match &self.parser {
+            Parser::Json(records) if records.accepts_plain_line() => plain_line::read(&mut self.scanner, max_key_bytes),
+            _ => None,
+        }
     }
 
     /// Skips the rest of the line, and returns whether the input ended before a line ending.

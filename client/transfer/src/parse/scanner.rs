@@ -123,6 +123,12 @@ impl<R: Read> Scanner<R> {
         self.start += length;
     }
 
+    /// As [`Self::consume`], and returns the bytes.
+    pub fn take(&mut self, length: usize) -> &[u8] {
+        self.consume(length);
+        &self.buffer[self.start - length..self.start]
+    }
+
     pub fn skip_byte_order_mark(&mut self) -> Result<(), LineError> {
         self.at(BYTE_ORDER_MARK.len() - 1)?;
         if self.peeked(BYTE_ORDER_MARK.len()) == BYTE_ORDER_MARK {

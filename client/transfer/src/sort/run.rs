@@ -1,4 +1,4 @@
-//! A run: sorted records in LZ4 blocks. A record is the lengths of its key and value, four bytes each, followed by both.
+//! A run: sorted records in raw or LZ4 blocks. A record is the lengths of its key and value, four bytes each, followed by both.
 
 use std::{fs::File, io, ops::Range, os::unix::fs::FileExt};
 
@@ -9,6 +9,8 @@ use super::MAX_MERGES;
 
 /// A merge holds one block of each run.
 const BLOCK_BYTES: usize = 32 << 10;
+/// While compression saves little, only one in so many blocks tries it.
+const PROBE_BLOCKS: usize = 32;
 const HEADER_BYTES: usize = 8;
 
 /// The key, the value and the end of the record at `offset`.
@@ -97,12 +99,16 @@ pub(super) struct Run {
 
 impl Run {
     fn append(&mut self, file: &File, plain: &[u8]) {
-        let (first_key, packed) = (Box::<[u8]>::from(record_at(plain, 0).0), lz4_flex::block::compress(plain));
-        let (extent, checksum) = (self.end..self.end + packed.len() as u64, xxh3_64(&packed));
-        self.has_failed = self.has_failed || file.write_all_at(&packed, extent.start).is_err();
+        let first_key = Box::<[u8]>::from(record_at(plain, 0).0);
+        let compresses =
+            self.blocks.len().is_multiple_of(PROBE_BLOCKS) || self.blocks.last().is_some_and(Block::is_compressed);
+        let compressed = compresses.then(|| lz4_flex::block::compress(plain));
+        let packed = compressed.as_deref().filter(|packed| packed.len() < plain.len() / 8 * 7).unwrap_or(plain);
+        let (extent, checksum) = (self.end..self.end + packed.len() as u64, xxh3_64(packed));
+        self.has_failed = self.has_failed || file.write_all_at(packed, extent.start).is_err();
         self.end = extent.end;
         self.memory_bytes += size_of::<Block>() + first_key.len();
-        let unwritten = self.has_failed.then(|| packed.into_boxed_slice());
+        let unwritten = self.has_failed.then(|| Box::<[u8]>::from(packed));
         self.blocks.push(Block { first_key, plain_bytes: plain.len(), extent, checksum, unwritten });
     }
 }
@@ -117,6 +123,10 @@ pub(super) struct Block {
 }
 
 impl Block {
+    const fn is_compressed(&self) -> bool {
+        self.extent.end - self.extent.start < self.plain_bytes as u64
+    }
+
     pub(super) fn read(&self, file: &File) -> io::Result<Vec<u8>> {
         let mut packed = vec![0_u8; (self.extent.end - self.extent.start) as usize];
         match &self.unwritten {
@@ -125,6 +135,9 @@ impl Block {
         }
         if xxh3_64(&packed) != self.checksum {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a block has a wrong checksum"));
+        }
+        if !self.is_compressed() {
+            return Ok(packed);
         }
         lz4_flex::block::decompress(&packed, self.plain_bytes).map_err(io::Error::other)
     }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use thermocline_client::KeyRange;
-use thermocline_proto::FIRST_OWN_KEY;
+use thermocline_proto::{FIRST_OWN_KEY, MAX_KEY_BYTES};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::{FileImport, segment::Segment};
@@ -56,7 +56,8 @@ impl FileImport {
                 match self.read_entry() {
                     Ok(Some(entry)) if is_plain(entry.content.head()) && entry.key[..] < *FIRST_OWN_KEY => {
                         sorter.push(&entry.key, &entry.content.head().value).await?;
-                        end = entry.end;
+                        self.sort_buffered_lines(&mut sorter).await?;
+                        end = self.last_read;
                     }
                     Ok(other) => {
                         self.unread = other;
@@ -82,6 +83,25 @@ impl FileImport {
                 return bad_line.map_or(Ok(()), Err);
             }
         }
+    }
+
+    /// Sorts the next records without building entries, as far as none can be skipped, typed or refused.
+    async fn sort_buffered_lines(&mut self, sorter: &mut Sorter) -> Result<(), Stop> {
+        let prefix = &self.import.prefix[..];
+        // Mapped and reserved keys start with this byte, which UTF-8 lacks.
+        if !self.segments.is_empty() || prefix.starts_with(&[0xff]) {
+            return Ok(());
+        }
+        let mut prefixed = Vec::<u8>::new();
+        while !sorter.is_full() {
+            let Some((key, value)) = self.reader.next_plain(MAX_KEY_BYTES.saturating_sub(prefix.len())) else { break };
+            prefixed.clear();
+            prefixed.extend_from_slice(prefix);
+            prefixed.extend_from_slice(key);
+            sorter.push(&prefixed, value).await?;
+            self.last_read = self.reader.mark();
+        }
+        Ok(())
     }
 
     async fn write_segment(&mut self, sorted: &Sorted, sink: &Arc<impl SortedSink>, sizes: Sizes) -> Result<(), Stop> {
