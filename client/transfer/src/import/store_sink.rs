@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -36,6 +36,8 @@ pub struct StoreSink {
     resends_unknown: bool,
     /// The bytes sent so far, if this is a [bulk load](Self::bulk).
     bulk_bytes: Option<Arc<AtomicU64>>,
+    /// Whether the whole range of the sorted records was empty. No batch then needs a scan, whose snapshot would disturb ingests.
+    was_vacant: Arc<AtomicBool>,
 }
 
 /// The changes of one batch are all plain or all typed.
@@ -82,7 +84,7 @@ impl StoreSink {
     pub fn new(client: Client, patience: Duration, interrupt: Interrupt) -> Self {
         let is_default = client.timeout() == Options::default().timeout;
         let client = if is_default { client.with_timeout(patience.max(client.timeout())) } else { client };
-        Self { client, patience, interrupt, resends_unknown: false, bulk_bytes: None }
+        Self { client, patience, interrupt, resends_unknown: false, bulk_bytes: None, was_vacant: Arc::default() }
     }
 
     /// For keys that no other client writes: a batch whose outcome is unknown is sent again too. That happens when a shard
@@ -218,6 +220,7 @@ impl BatchSink for StoreSink {
 
 impl SortedSink for StoreSink {
     async fn prepare(&self, samples: &[(Bytes, u64)]) -> Vec<(Bytes, u64)> {
+        self.was_vacant.store(false, Ordering::Relaxed);
         let bytes: u64 = samples.iter().map(|(_, bytes)| bytes).sum();
         let ([(first, _), .., (last, _)], BULK_AFTER_BYTES..) = (samples, bytes) else { return Vec::new() };
         if let Some(sent) = &self.bulk_bytes {
@@ -230,6 +233,7 @@ impl SortedSink for StoreSink {
                 return Vec::new();
             }
         }
+        self.was_vacant.store(true, Ordering::Relaxed);
         if range.end.is_empty() {
             range.end = Bytes::from_static(FIRST_OWN_KEY);
         }
@@ -244,7 +248,10 @@ impl SortedSink for StoreSink {
     }
 
     async fn write_sorted(&self, batch: Vec<(Bytes, Bytes)>) -> Result<(), ClientError> {
-        if batch.len() < 2 || self.is_vacant(batch[0].0.clone(), batch[batch.len() - 1].0.clone()).await {
+        if batch.len() < 2
+            || self.was_vacant.load(Ordering::Relaxed)
+            || self.is_vacant(batch[0].0.clone(), batch[batch.len() - 1].0.clone()).await
+        {
             return Box::pin(self.write(batch)).await;
         }
         let bytes: usize = batch.iter().map(|(key, value)| key.len() + value.len()).sum();
