@@ -56,7 +56,7 @@ impl Mover {
 
     fn copy_by_file(&self, lease: &RangeLease, to: usize, copies: &[Copy<'_>]) -> Result<()> {
         let mut buffer = Vec::new();
-        self.storage.write_and_ingest(lease, to, &self.storage.database.tier_options(to), |writer| {
+        self.storage.write_and_ingest(lease, to, &self.storage.database.tier_options(to), 0, |writer| {
             copies.iter().try_for_each(|(candidate, copy_as)| {
                 add_to_file(writer, candidate, &candidate.payload, *copy_as, &mut buffer)
             })

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use rocksdb::{Options, SstFileWriter};
 
@@ -14,6 +15,10 @@ use crate::guard::Guard;
 use crate::lease::RangeLease;
 use crate::rocks::{REPETITION_SAMPLE_BYTES, is_repetitive, is_unreadable};
 use crate::tier::identity;
+
+/// A load waits for open snapshots in so many steps of this length.
+const SNAPSHOT_POLLS: usize = 25;
+const SNAPSHOT_POLL: Duration = Duration::from_millis(1);
 
 impl Storage {
     /// A new file on the device of a tier: ingesting it then links, it does not copy.
@@ -41,7 +46,7 @@ impl Storage {
         } else {
             self.database.fast_options(to)
         };
-        self.write_and_ingest(lease, to, &options, |writer| {
+        self.write_and_ingest(lease, to, &options, SNAPSHOT_POLLS, |writer| {
             let (mut data_key, mut buffer) = (Vec::new(), Vec::new());
             for (key, RecordRef { kind, version, attributes, payload }) in records {
                 keys::encode_into(key, &mut data_key);
@@ -58,6 +63,7 @@ impl Storage {
         lease: &RangeLease,
         to: usize,
         options: &Options,
+        snapshot_polls: usize,
         fill: impl FnOnce(&mut SstFileWriter<'_>) -> Result<()>,
     ) -> Result<()> {
         let (file, mut writer) = (self.incoming_file(to, lease.generation()), SstFileWriter::create(options));
@@ -67,7 +73,7 @@ impl Storage {
             writer.finish().attempting("sync a file for a slower tier")?;
             self.tiers[to].medium_write(&*self.environment.clock, writer.file_size());
             self.environment.pass(CrashPoint::FileWritten)?;
-            self.ingest_synced(lease, to, vec![file.clone()])
+            self.ingest(lease, to, vec![file.clone()], snapshot_polls)
         });
         if ingested.is_err() {
             // Else every failed try would leave its file until the store opens next, most of all on a full device. What
@@ -80,10 +86,18 @@ impl Storage {
     /// Ingests files after syncing the log past what they contain: ingestion is durable at once, and without the sync
     /// a power loss would leave a slower tier newer than the faster one (I2).
     pub(crate) fn ingest_synced(&self, lease: &RangeLease, to: usize, files: Vec<PathBuf>) -> Result<()> {
+        self.ingest(lease, to, files, 0)
+    }
+
+    fn ingest(&self, lease: &RangeLease, to: usize, files: Vec<PathBuf>, snapshot_polls: usize) -> Result<()> {
         if Guard::SyncBeforeIngest.on() {
             self.database.sync_wal()?;
         }
         self.environment.pass(CrashPoint::WalSynced)?;
+        // RocksDB rewrites a file of the last level that was ingested under a snapshot, and most snapshots are brief.
+        for _ in (0..snapshot_polls).take_while(|_| self.database.has_snapshot_from(u64::MAX)) {
+            self.environment.clock.sleep(SNAPSHOT_POLL);
+        }
         let _effect = lease.effect("ingesting into a slower tier")?;
         self.database.ingest(to, files).map_err(|error| self.unreadable_target(to, lease, error))?;
         // RocksDB links the file and syncs it, but then syncs the database's own folder instead of the tier's: where a
