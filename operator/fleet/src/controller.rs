@@ -141,8 +141,13 @@ impl<H: Home> Controller<H> {
         tokio::select! {
             () = self.watches.changed() => {}
             () = self.layers.watches.changed() => {}
-            () = self.migrations.repair_due.notified() => {}
+            () = self.repair_due() => {}
         }
+    }
+
+    /// Waits until a repair can take its next step.
+    pub(crate) async fn repair_due(&self) {
+        self.migrations.repair_due.notified().await;
     }
 
     /// One round: reads, decides, executes, tells. It may be dropped before its end: the next one goes on from what it finds.

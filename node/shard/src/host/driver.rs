@@ -19,14 +19,16 @@ use crate::raft::{GroupView, HashError, Member, ProposeError};
 use crate::{Consensus, NodeId, Replica, ReplicaId, Role};
 
 /// How often the shards are looked at while one of them has a job ...
-const EVERY: Duration = Duration::from_millis(50);
-/// ... and while none has.
+const EVERY: Duration = Duration::from_millis(20);
+/// ... and for so long afterwards, because jobs come in series ...
+const LINGER: Duration = Duration::from_secs(10);
+/// ... and otherwise.
 const SELDOM: Duration = Duration::from_millis(200);
 /// How long a step may take before it is begun anew.
 const STEP: Duration = Duration::from_secs(120);
 /// After a step that failed.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long a job waits for the wipe of a faulty replica.
+/// The timeout of the request to wipe a faulty replica.
 const FAULTY_WIPE: Duration = Duration::from_secs(1);
 
 /// Why a step was not done; it is tried again.
@@ -56,6 +58,7 @@ pub(super) async fn drive<S: ShardStore, C: Consensus<S>, A: Asks>(
     let mut since: BTreeMap<ReplicaId, (u64, Instant, BTreeSet<ReplicaId>)> = BTreeMap::new();
     let mut under_way: JoinSet<(ReplicaId, u64, Progress)> = JoinSet::new();
     let mut busy: BTreeSet<ReplicaId> = BTreeSet::new();
+    let mut last_job: Option<Instant> = None;
     let mut ticks = tokio::time::interval(EVERY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -120,7 +123,9 @@ pub(super) async fn drive<S: ShardStore, C: Consensus<S>, A: Asks>(
             let taking = Taking { now, members_changed_at, asks, resident, job: *job, done, faulty };
             under_way.spawn(taking.take(step));
         }
-        if busy.is_empty() && since.is_empty() {
+        if !busy.is_empty() || !since.is_empty() {
+            last_job = Some(Instant::now());
+        } else if last_job.is_none_or(|at| at.elapsed() > LINGER) {
             ticks.reset_after(SELDOM);
         }
         rates.replace(sent);
@@ -240,9 +245,11 @@ impl<S: ShardStore, R: Replica, A: Asks> Taking<S, R, A> {
 
     /// Asks a node once to wipe a replica that is no member. If that fails, the node retries by itself (`revival`, `sweeping`).
     async fn clear(&mut self, replica: ReplicaId, node: NodeId) {
-        let limit = if self.faulty.contains(&replica) { FAULTY_WIPE } else { STEP };
         self.done.cleared.insert(replica);
-        if let Ok(Err(error)) = tokio::time::timeout(limit, self.asks.remove(node, replica)).await {
+        if self.faulty.contains(&replica) {
+            let asks = Arc::clone(&self.asks);
+            tokio::spawn(async move { tokio::time::timeout(FAULTY_WIPE, asks.remove(node, replica)).await.is_ok() });
+        } else if let Ok(Err(error)) = tokio::time::timeout(STEP, self.asks.remove(node, replica)).await {
             tracing::warn!(job = self.job.id, replica = replica.0, %error, "a removed replica is left for its node to wipe");
         }
     }

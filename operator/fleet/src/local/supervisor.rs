@@ -84,7 +84,9 @@ pub async fn supervise(
             }
         }
         tokio::select! {
+            biased;
             () = &mut stop => break,
+            () = controller.repair_due(), if failures == 0 => {}
             () = tokio::time::sleep(ROUND) => {}
             _ = logs.tick() => {
                 if let Err(error) = home.bound_logs() {
