@@ -9,7 +9,7 @@ SHELL := /bin/bash
 MAKEFLAGS += --no-print-directory
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-SHELL_SCRIPTS = $(shell grep -lE '^.!.*sh$$' scripts/*) .ci/run
+SHELL_SCRIPTS = $(shell grep -lE '^.!.*sh$$' scripts/* .ci/*)
 CARGO := cargo
 DEMO := $(CARGO) build --locked --release --package thermoctl --package thermocline-node
 RELEASE := $(DEMO) --package thermocline-benches
