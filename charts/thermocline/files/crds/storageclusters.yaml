@@ -312,6 +312,15 @@ spec:
                 x-kubernetes-validations:
                 - message: latest cannot be combined with backup or time
                   rule: '!has(self.latest) || !self.latest || !(has(self.backup) || has(self.time))'
+              snapshotBytesPerSecond:
+                description: |-
+                  Rate limit of all snapshots that one node sends for repairs and shard moves, at least `1Mi`. A change causes a rolling restart.
+                  Default: `256Mi`.
+                pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be at least 1Mi
+                  rule: '(type(self) != int && !isQuantity(self)) || (type(self) == int ? quantity(''0'').add(int(self)) : quantity(self)).compareTo(quantity(''1Mi'')) >= 0'
               tls:
                 description: 'TLS on the client port, and mutual TLS on the admin and peer ports. Default: plaintext.'
                 properties:

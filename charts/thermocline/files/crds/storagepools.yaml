@@ -64,6 +64,28 @@ spec:
                 required:
                 - pool
                 type: object
+              autoscaling:
+                description: |-
+                  Lets an Active pool grow when its slowest tier is nearly full: first that tier, then the number of nodes. The spec does
+                  not change. The condition ScalingLimited gives the current size.
+                properties:
+                  maxReplicas:
+                    description: Number of nodes up to which the pool grows once the tier cannot. Without it, no node is added.
+                    format: int32
+                    maximum: 32.0
+                    minimum: 1.0
+                    type: integer
+                  maxTierSize:
+                    description: Size up to which the slowest tier grows on each node, at least `8Mi`. Without it, the tier does not grow.
+                    pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be at least 8Mi
+                      rule: '(type(self) != int && !isQuantity(self)) || (type(self) == int ? quantity(''0'').add(int(self)) : quantity(self)).compareTo(quantity(''8Mi'')) >= 0'
+                type: object
+                x-kubernetes-validations:
+                - message: set maxTierSize, maxReplicas or both
+                  rule: has(self.maxTierSize) || has(self.maxReplicas)
               cacheSize:
                 description: Cache capacity of each node of an Edge pool, at least `1Mi`. Defaults to a share of the memory limit.
                 pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
@@ -87,6 +109,15 @@ spec:
                 - Active
                 - Authority
                 - Edge
+                type: string
+              onHostDrain:
+                description: |-
+                  What a drain of a Kubernetes node does to a node whose volumes are bound to that host. With `Wait`, the default, the pod is
+                  evicted and waits for the host. With `Evacuate`, the drain waits until the node's replicas have moved, unless the host has
+                  the annotation `thermocline.dev/maintenance: reboot`. Kubernetes only.
+                enum:
+                - Wait
+                - Evacuate
                 type: string
               podTemplate:
                 description: |-
@@ -124,7 +155,8 @@ spec:
                     type: integer
                   shardSize:
                     description: |-
-                      Target size of a shard, at least `1Mi`. Defaults to `4Gi`. A shard over twice this size is split in every policy
+                      Target size of a shard, at least `1Mi`. Defaults to 1/512 of the largest node, but at most 1/16 of the smallest
+                      and at least `4Gi`. A shard over twice this size is split in every policy
                       mode, because a split moves no data.
                     pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                     x-kubernetes-int-or-string: true
@@ -163,7 +195,7 @@ spec:
                 default:
                   machines: Required
                   zones: Preferred
-                description: Topology spread of new pods. A pod that already has volumes is scheduled where they are. Kubernetes only.
+                description: Topology spread of the pods. A pod always returns to the zone or host that its volumes are bound to. Kubernetes only.
                 properties:
                   machines:
                     default: Required
@@ -175,6 +207,15 @@ spec:
                     - Preferred
                     - Required
                     type: string
+                  minMachines:
+                    description: |-
+                      While fewer Kubernetes nodes than this are eligible, a pod stays Pending instead of sharing one, so that an autoscaler
+                      adds a host. It sets `minDomains`, and applies only with `machines: Required`. If it is set, restarted pods with network
+                      volumes wait for an even spread too. Otherwise they only prefer one.
+                    format: int32
+                    maximum: 1024.0
+                    minimum: 1.0
+                    type: integer
                   zones:
                     default: Preferred
                     description: |-
@@ -241,7 +282,7 @@ spec:
             description: Most recently observed state of the pool.
             properties:
               conditions:
-                description: 'Conditions of the pool: Ready, Available, Progressing and Degraded.'
+                description: 'Conditions of the pool: Ready, Available, Progressing, Degraded, FiltersFit and ScalingLimited.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
