@@ -215,10 +215,12 @@ fn a_user_needs_tls_and_a_password_and_is_held_to_its_current_permissions() -> R
     plaintext(&cluster, "main-0")?
         .check(&[("GET app/a", "NOAUTH"), (&login, "WRONGPASS the cluster requires TLS;")])?;
 
-    let [mut app, mut subscriber, mut admin] =
-        [tls(&cluster, "main-0")?, tls(&cluster, "main-1")?, tls(&cluster, "main-2")?];
+    // Each connects just before its first command, because the TLS handshake has a deadline.
+    let mut app = tls(&cluster, "main-0")?;
     app.check(&[("HELLO 3", "NOAUTH"), ("AUTH app wrong", "WRONGPASS"), ("INFO", "NOAUTH"), (&login, "OK")])?;
+    let mut subscriber = tls(&cluster, "main-1")?;
     subscriber.check(&[(&login, "OK"), ("PSUBSCRIBE app/*", "psubscribe")])?;
+    let mut admin = tls(&cluster, "main-2")?;
     admin.check(&[(&format!("HELLO 2 AUTH {ADMIN} {}", password(ADMIN)), "server redis"), ("SET shared/a 1", "OK")])?;
     app.check(&[(&format!("SET app/a {large}"), "OK"), ("GET app/a", &large), ("SCAN 0 MATCH app/*", "0 app/a")])?;
     app.check(&[("PUBLISH app/news a", "1"), ("RESET", "RESET"), ("GET app/a", "NOAUTH"), (&login, "OK")])?;
