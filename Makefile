@@ -96,7 +96,7 @@ test-mobile: bootstrap ### Seeded scripts of mobile devices that go offline, are
 
 check: bootstrap format features imports lint generated suites examples ## The static checks of CI: formatters, linters, imports, test suites and generated files
 
-verify: check semver docs deny shell checker alerts dashboards ## Every static check; changes nothing, and fails on any finding
+verify: check lint-minimal semver docs deny shell checker alerts dashboards ## Every static check; changes nothing, and fails on any finding
 	@echo 'verify: no finding'
 
 format: ### rustfmt, checking only
@@ -111,9 +111,11 @@ imports: ### Imports point down, without cycles
 suites: ### Every test is in exactly one suite
 	@scripts/suites
 
-lint: ### clippy, with and without validators; a warning fails
+lint: ### clippy; a warning fails
 	@$(CARGO) clippy --workspace --all-targets --quiet -- -D warnings
 	@$(CARGO) clippy --workspace --test core --test alone --quiet -- -D warnings
+
+lint-minimal: ### clippy on the node without validators
 	@$(CARGO) clippy --workspace --no-default-features --bin thermocline-node --quiet -- -D warnings
 
 docs: ### rustdoc; fails on a warning, and on a test name in the docs that does not exist
