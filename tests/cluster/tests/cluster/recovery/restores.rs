@@ -274,7 +274,7 @@ async fn a_confirmed_prefix_restore_resumes_its_own_backup_at_the_checkpoint() -
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resumed_restore_skips_a_shard_that_was_loaded_beside_the_failed_one() -> Result<()> {
-    let cluster = Cluster::start(Spec::default().single_node())?;
+    let cluster = Cluster::start(Spec::default())?;
     let (url, client) = (cluster.repository(), cluster.client().await?);
     cluster.split("m")?;
     cluster.split("z")?;
