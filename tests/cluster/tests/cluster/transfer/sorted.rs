@@ -48,7 +48,8 @@ async fn check_acceptance(cluster: &Cluster, expected: bool) -> Result<()> {
 async fn accepts(cluster: &Cluster, login: &Credentials) -> Result<bool> {
     let mut accepts = true;
     for node in NODES {
-        let mut admin = AdminClient::new(cluster.channel_as(cluster.admin(node)?, login)?);
+        let address = if login.administers_on_client_port() { cluster.kv(node)? } else { cluster.admin(node)? };
+        let mut admin = AdminClient::new(cluster.channel_as(address, login)?);
         let mut statuses = admin.status(StatusRequest { interval_ms: 0, once: true }).await?.into_inner();
         accepts &= statuses.message().await?.context("no status")?.accepts_sorted_imports;
     }
