@@ -99,7 +99,7 @@ mod tests {
             assert_eq!(stored, Some(vec![number]));
             plain.apply_changes(&changes, &[]).unwrap();
             // A backlog of flushes would divert the next batch to the fastest tier.
-            engine.flush().unwrap();
+            engine.storage().database.flush(1).unwrap();
         }
         let hash = |engine: &Engine| engine.logical_hash(&KeyRange::all()).unwrap();
         assert_eq!(hash(&engine), hash(&plain));
