@@ -82,7 +82,7 @@ async fn from_file(context: &Context, arguments: &ImportArguments, added: &Impor
     let file = FileImport::open(import.clone(), input, format, added.encoding, &options, resumption)?;
     let client = context.connect_to_import().await?.with_durability(durability);
     let sink = Arc::new(StoreSink::new(client, arguments.patience, interrupt.clone()).bulk());
-    // Whoever sets these limits the load on the cluster.
+    // A custom batch size or concurrency throttles the import.
     let has_default_pace = (arguments.batch, arguments.concurrency) == (IMPORT_BATCH, IMPORT_CONCURRENCY);
     let work = async {
         if has_default_pace && file.is_large() && Box::pin(accepts_sorted(context)).await {
