@@ -4,12 +4,13 @@
 //! deletes go through the shard's log, which checks each version and expiry again. While Redis keyspace notifications report
 //! expiry, a segment is swept as soon as one of its records expires, and the sweep publishes the events.
 
+mod passes;
 mod schedule;
 #[cfg(test)]
 mod schedule_test;
 mod segment;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,12 +25,14 @@ use thermocline_redis::Frontend;
 use thermocline_shard::host::Resident;
 use tokio::time::sleep;
 
+use self::passes::Passes;
 use self::schedule::Schedule;
 use self::segment::Segment;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The sweeper rests for this many times as long as it has read.
 const REST: u32 = 4;
+const SWEEPS_PER_TURN: u32 = 16;
 const RETRY_MS: u64 = 10_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -75,11 +78,17 @@ pub fn run(
 }
 
 async fn sweep_shards(sweeper: Sweeper) {
-    let mut clocks = BTreeMap::new();
+    let (mut clocks, mut passes) = (BTreeMap::new(), Passes::default());
+    let started_ms = sweeper.cluster.host.now_millis();
     loop {
-        sleep(INTERVAL).await;
-        let earlier = std::mem::take(&mut clocks);
-        for resident in sweeper.cluster.host.all() {
+        if passes.is_empty() {
+            sleep(INTERVAL).await;
+        }
+        let (earlier, mut visited) = (std::mem::take(&mut clocks), BTreeSet::new());
+        let mut residents = sweeper.cluster.host.all();
+        // Each start has another order, so that a node that restarts often still reaches every shard.
+        residents.sort_by_key(|resident| resident.shard().0 ^ started_ms);
+        for resident in residents {
             let (replica, clock_ms) = (resident.replica().id(), resident.ledger().clock_ms());
             // A shard without a clock has never had a record with attributes.
             if clock_ms != 0
@@ -90,9 +99,11 @@ async fn sweep_shards(sweeper: Sweeper) {
                 if earlier.get(&replica).is_some_and(|earlier_ms| *earlier_ms > clock_ms) {
                     sweeper.schedule.replaced(&descriptor.range);
                 }
-                Box::pin(sweeper.sweep_shard(&resident, &descriptor.range)).await;
+                Box::pin(sweeper.sweep_shard(&resident, &descriptor.range, &mut passes)).await;
+                visited.insert(resident.shard());
             }
         }
+        passes.retain(|shard| visited.contains(&shard));
     }
 }
 
@@ -101,36 +112,48 @@ impl Sweeper {
         self.cluster.host.now_millis().max(resident.ledger().clock_ms())
     }
 
-    /// Sweeps the due segments once, in key order.
-    async fn sweep_shard(&self, resident: &Arc<Resident<Engine>>, shard: &KeyRange) {
+    /// Gives a shard its turn in a round.
+    async fn sweep_shard(&self, resident: &Arc<Resident<Engine>>, shard: &KeyRange, passes: &mut Passes) {
+        self.schedule.split_at_bounds(shard);
+        if !resident.replica().leads() {
+            return passes.advance(resident.shard(), None);
+        }
+        let now_ms = self.now_ms(resident);
         // The setting is checked last, because an idle cluster should not read it.
-        if resident.replica().leads()
-            && self.schedule.has_expired(shard, self.now_ms(resident))
-            && self.redis.as_ref().is_some_and(Frontend::reports_expiry)
-        {
+        if self.schedule.has_expired(shard, now_ms) && self.redis.as_ref().is_some_and(Frontend::reports_expiry) {
             self.schedule.expedite(shard);
         }
-        let mut rest = shard.clone();
-        while resident.replica().leads()
-            && !self.cluster.is_log_under_reserve()
-            && !resident.replica().needs_full_follower()
-        {
+        if let Some(rest) = passes.resume(resident.shard(), shard, self.schedule.is_urgent(shard, now_ms)) {
+            passes.advance(resident.shard(), self.sweep_due(resident, shard, rest).await);
+        }
+    }
+
+    /// Sweeps the first due segments of `rest`. Returns the range after them, or `None` at the end of the pass.
+    async fn sweep_due(
+        &self,
+        resident: &Arc<Resident<Engine>>,
+        shard: &KeyRange,
+        mut rest: KeyRange,
+    ) -> Option<KeyRange> {
+        for _ in 0..SWEEPS_PER_TURN {
+            let replica = resident.replica();
+            if !replica.leads() || self.cluster.is_log_under_reserve() || replica.needs_full_follower() {
+                return None;
+            }
             let now_ms = self.now_ms(resident);
-            let Some(range) = self.schedule.claim(&rest, now_ms) else { return };
+            let range = self.schedule.claim(&rest, now_ms)?;
             let (segment, unread) = match self.sweep(resident, shard, &range, now_ms).await {
                 Ok(swept) => swept,
                 Err(error) => {
                     self.report(resident, &error);
-                    let retry = Segment::due_at(now_ms.saturating_add(RETRY_MS));
-                    return self.schedule.finish(shard, range.start(), None, retry);
+                    self.schedule.finish(shard, range.start(), None, Segment::due_at(now_ms.saturating_add(RETRY_MS)));
+                    return None;
                 }
             };
             self.schedule.finish(shard, range.start(), unread.as_deref(), segment);
-            let Some(next) = unread.as_deref().or_else(|| range.end()).filter(|next| shard.contains(next)) else {
-                return;
-            };
-            rest = shard.from_key(next);
+            rest = shard.from_key(unread.as_deref().or_else(|| range.end()).filter(|next| shard.contains(next))?);
         }
+        Some(rest)
     }
 
     /// Sweeps the start of a range. Returns the summary of that part, and the first key after it if the range has more.

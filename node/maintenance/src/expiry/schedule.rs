@@ -1,6 +1,6 @@
 //! When each part of the key space is swept next. The engine's writes keep it current, on followers too.
 //!
-//! It is only in memory. After a restart every part is unknown, and the shard's leader reads it once.
+//! It is only in memory. After a restart every part is unknown, and the shard's leader reads it once, as a routine sweep.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -58,6 +58,25 @@ impl Schedule {
         }
         state.segments.insert(claimed.start().to_vec(), Segment::due_at(NEVER));
         Some(claimed)
+    }
+
+    /// Keeps a shard's writes from making its neighbours urgent.
+    pub(super) fn split_at_bounds(&self, shard: &KeyRange) {
+        let mut state = self.state.lock();
+        for key in std::iter::once(shard.start()).chain(shard.end()) {
+            if !state.segments.contains_key(key)
+                && let Some(segment) = state.containing(key).filter(|segment| segment.is_unknown())
+            {
+                // Its writes may lie on either side.
+                *segment = Segment::UNKNOWN;
+                state.segments.insert(key.to_vec(), Segment::UNKNOWN);
+            }
+        }
+    }
+
+    /// Whether the range is due for more than a routine sweep.
+    pub(super) fn is_urgent(&self, within: &KeyRange, now_ms: u64) -> bool {
+        self.state.lock().overlapping(within).any(|(_, segment)| segment.urgent_ms() <= now_ms)
     }
 
     /// Whether a record in the range may have expired since its segment's last sweep.
@@ -122,7 +141,7 @@ impl WriteObserver for Schedule {
     }
 
     fn replaced(&self, range: &KeyRange) {
-        self.state.lock().overlapping(range).for_each(|(_, segment)| segment.sweep_by(0));
+        self.state.lock().overlapping(range).for_each(|(_, segment)| segment.sweep_routinely_by(0));
     }
 }
 

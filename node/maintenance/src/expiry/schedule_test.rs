@@ -1,7 +1,9 @@
 //! Which segments the schedule sweeps, and when.
 
 use thermocline_engine::{Attributes, KeyRange, WriteObserver};
+use thermocline_shard::ShardId;
 
+use super::passes::Passes;
 use super::schedule::Schedule;
 use super::segment::{MAX_DELAY_MS, NEVER, SWEEP_WEIGHT, Segment};
 
@@ -75,4 +77,44 @@ fn an_expedited_segment_is_due_at_its_first_expiry() {
         assert_eq!([deadline; 2].map(|now| schedule.claim(&ALL, now)), [Some(range("g", "p")), None]);
         schedule.finish(&ALL, b"g", None, Segment::of(SWEEP_WEIGHT, vec![(9000, 1)]));
     }
+}
+
+#[test]
+fn only_a_sweep_that_gains_much_is_urgent() {
+    let schedule = swept();
+    schedule.written(b"a", expiring(5000));
+    schedule.replaced(&range("x", "y"));
+    assert!(!schedule.is_urgent(&ALL, NEVER - 1));
+    (0..SWEEP_WEIGHT).for_each(|_| schedule.written(b"h", expiring(5000)));
+    assert_eq!([4999, 6000].map(|now| schedule.is_urgent(&ALL, now)), [false, true]);
+    let urgent_ms = |garbage| Segment::of(SWEEP_WEIGHT, vec![(9000, garbage)]).urgent_ms();
+    assert_eq!([1, SWEEP_WEIGHT].map(urgent_ms), [NEVER, 10_000]);
+}
+
+#[test]
+fn after_a_restart_a_shard_with_new_expiries_does_not_wait_for_the_others_to_be_read() {
+    const SEGMENTS: u8 = 4;
+    let (schedule, mut passes) = (Schedule::new(), Passes::default());
+    let shards: Vec<_> =
+        (0..512).map(|id| (ShardId(id), range(&format!("{id:03}"), &format!("{:03}", id + 1)))).collect();
+    schedule.written(b"500x", expiring(5000));
+    shards.iter().for_each(|(_, shard)| schedule.split_at_bounds(shard));
+    schedule.written(b"500y", expiring(5000));
+
+    let mut swept = Vec::new();
+    while swept.is_empty() || !passes.is_empty() {
+        for (id, shard) in &shards {
+            let Some(rest) = passes.resume(*id, shard, schedule.is_urgent(shard, 6000)) else { continue };
+            let unread = schedule.claim(&rest, 6000).and_then(|claimed| {
+                let next = claimed.start().get(3).map_or(1, |segment| segment + 1);
+                let unread = (next < SEGMENTS).then(|| [shard.start(), &[next]].concat());
+                schedule.finish(shard, claimed.start(), unread.as_deref(), Segment::of(SWEEP_WEIGHT, Vec::new()));
+                swept.push(id.0);
+                unread
+            });
+            passes.advance(*id, unread.map(|key| shard.from_key(&key)));
+        }
+    }
+    assert_eq!(swept[..9], [0, 500, 0, 500, 0, 500, 0, 1, 500]);
+    assert_eq!(swept.len(), shards.len() * usize::from(SEGMENTS));
 }
