@@ -272,3 +272,13 @@ async fn a_sorted_import_does_not_resume_with_a_changed_or_shorter_input() {
         assert!(matches!(error, TransferError::Mismatch { .. }) && memory.keys().is_empty(), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_resumed_import_that_cannot_sort_writes_nothing_of_a_changed_file() {
+    let changed = lines(&["e", "f", "g", "h", "i", "j"]);
+    for (sorts, text) in [(false, changed.clone()), (true, changed + "torn")] {
+        let memory = after_sorted_failure(sorts).await;
+        let error = import(&text, &memory, "", true).await.unwrap_err();
+        assert!(matches!(error, TransferError::Mismatch { .. }) && memory.keys().is_empty(), "{error}");
+    }
+}
