@@ -11,7 +11,7 @@ use std::{
     cell::Cell,
     fs::{self, File},
     io::{self, Cursor, Read},
-    path::Path,
+    path::{Path, PathBuf},
     rc::Rc,
 };
 
@@ -27,6 +27,7 @@ pub struct Input {
     pub(crate) content: Content,
     pub(crate) position: SourcePosition,
     pub(crate) supply: Supply,
+    pub(crate) path: PathBuf,
     /// `None` unless it is a regular file.
     pub length: Option<u64>,
 }
@@ -48,7 +49,7 @@ impl Input {
             }
         })?;
         let length = if let Supply::File(length) = &supply { Some(*length) } else { None };
-        Ok(Self { content, position, supply, length })
+        Ok(Self { content, position, supply, path: path.to_owned(), length })
     }
 }
 

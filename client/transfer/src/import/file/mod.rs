@@ -35,6 +35,8 @@ use crate::{
 /// The progress file is replaced at most this often: often enough that little is written twice.
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 const CHANGED: &str = "the part of the input that was already imported has changed";
+const UNVERIFIABLE: &str =
+    "the pipe cannot be sorted as far as before, so it may have changed (to resume, save it to a file)";
 
 /// Makes an import resumable.
 #[derive(Debug, Default)]
@@ -55,6 +57,8 @@ pub struct Resumption {
 pub struct FileImport {
     import: Import,
     reader: RecordReader<Box<dyn Read>>,
+    /// Reads a regular file ahead of `reader`, to verify the segments of an earlier run.
+    lookahead: Option<Box<RecordReader<Box<dyn Read>>>>,
     position: SourcePosition,
     supply: Supply,
     progress: Option<ProgressFile>,
@@ -74,7 +78,7 @@ impl FileImport {
     /// Reads up to the first record that is still to be written. Detects the format and the encoding unless they are given.
     pub fn open(
         import: Import,
-        Input { content, position, supply, .. }: Input,
+        Input { content, position, supply, path: input_path, length }: Input,
         format: Option<FileFormat>,
         encoding: Option<TextEncoding>,
         options: &ReadOptions,
@@ -88,8 +92,11 @@ impl FileImport {
                 TransferError::Refused { source }
             }
         };
-        let text = content.into_text(encoding).map_err(|source| stopped(LineError::Read { line: 1, source }))?;
-        let mut reader = RecordReader::with_options(text, format, options).map_err(stopped)?;
+        let open_reader = |bytes: crate::input::Content| -> Result<_, TransferError> {
+            let text = bytes.into_text(encoding).map_err(|source| stopped(LineError::Read { line: 1, source }))?;
+            RecordReader::with_options(text, format, options).map_err(stopped)
+        };
+        let mut reader = open_reader(content)?;
         let (mut progress, mut segments) = (None, Vec::new());
         if let Some(Resumption { path, prefix, options, resume, restart }) = resumption {
             let file = progress.insert(ProgressFile::new(path, reader.format(), prefix).with_options(options));
@@ -104,10 +111,16 @@ impl FileImport {
             }
         }
         reader.take_warnings().iter().for_each(|warning| import.tally.warn(warning));
+        let lookahead = if length.is_some() && !segments.is_empty() {
+            Some(Box::new(open_reader(Input::open(&input_path, &import.interrupt)?.content)?))
+        } else {
+            None
+        };
         let acknowledged = reader.mark();
         Ok(Self {
             import,
             reader,
+            lookahead,
             position,
             supply,
             progress,
@@ -122,7 +135,7 @@ impl FileImport {
 
     /// Whether [`run_sorted`](Self::run_sorted) pays off. This blocks while it reads ahead in a pipe.
     pub fn is_large(&self) -> bool {
-        self.supply.is_large()
+        !self.segments.is_empty() || self.supply.is_large()
     }
 
     /// As [`run`](Self::run), but in the order of the keys as far as possible.
@@ -140,6 +153,7 @@ impl FileImport {
     pub async fn run(mut self, sink: Arc<impl BatchSink>) -> Result<u64, TransferError> {
         // Fails before the first record is written if the import could not be resumed.
         self.save()?;
+        self.verify_segments().map_err(|stop| self.error(stop))?;
         let import = self.import.clone();
         let copied = import.copy(&mut self, sink).await;
         self.finish(copied)
@@ -188,6 +202,23 @@ impl FileImport {
             Stop::ProgressFile(error) => *error,
             _ => TransferError::Lost { resume },
         }
+    }
+
+    /// The end of the segments of earlier runs, until it is read.
+    fn unverified_end(&self) -> Option<Mark> {
+        let last = self.segments.iter().max_by_key(|segment| segment.end)?;
+        (last.end > self.last_read.offset).then(|| last.mark())
+    }
+
+    /// Checks that the input of all segments is unchanged. No write may precede this.
+    fn verify_segments(&mut self) -> Result<(), Stop> {
+        let (Some(end), Some(file)) = (self.unverified_end(), &self.progress) else { return Ok(()) };
+        let detail = match self.lookahead.as_mut().map(|reader| reader.skip_to(end)).transpose().map_err(Stop::Line)? {
+            Some(true) => return Ok(()),
+            Some(false) => CHANGED,
+            None => UNVERIFIABLE,
+        };
+        Err(Stop::ProgressFile(Box::new(file.mismatch(detail.to_owned()))))
     }
 
     /// The next record that no earlier run has written.

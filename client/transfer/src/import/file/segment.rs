@@ -20,6 +20,11 @@ impl Segment {
         Self { end: end.offset, hash: end.hash.to_be_bytes(), written: Vec::new() }
     }
 
+    /// Its end, without a line number.
+    pub const fn mark(&self) -> Mark {
+        Mark { line: 0, offset: self.end, hash: u64::from_be_bytes(self.hash) }
+    }
+
     pub const fn is_begun(&self) -> bool {
         !self.written.is_empty()
     }

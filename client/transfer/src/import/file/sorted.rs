@@ -52,7 +52,7 @@ impl FileImport {
                 }
             };
             let (mut end, mut bad_line, mut shown) = (self.acknowledged, None, 0);
-            while !sorter.is_full() && self.supply.is_flowing() {
+            while !sorter.is_full() && (self.unverified_end().is_some() || self.supply.is_flowing()) {
                 match self.read_entry() {
                     Ok(Some(entry)) if is_plain(entry.content.head()) && entry.key[..] < *FIRST_OWN_KEY => {
                         sorter.push(&entry.key, &entry.content.head().value).await?;
@@ -75,6 +75,7 @@ impl FileImport {
                 }
             }
             self.reader.take_warnings().iter().for_each(|warning| self.import.tally.warn(warning));
+            self.verify_segments()?;
             let (has_more, sorted) = (sorter.is_full(), sorter.finish().await?);
             self.segments.push(Segment::new(end));
             self.write_segment(&sorted, sink, sizes).await?;

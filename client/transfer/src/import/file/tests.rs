@@ -24,6 +24,8 @@ struct Memory {
     warnings: Mutex<Vec<String>>,
     is_interrupted: bool,
     sorts: bool,
+    /// The input cannot be read twice.
+    is_piped: bool,
     directory: OnceLock<tempfile::TempDir>,
     /// A batch that holds this key is refused.
     refuses: Option<&'static str>,
@@ -92,7 +94,8 @@ async fn import(text: &str, memory: &Arc<Memory>, prefix: &'static str, resume: 
     std::fs::write(&path, text).unwrap();
     let ((ask, interrupt), tally) = (Interrupt::asked_by(), Tally::new(memory.clone(), u64::MAX));
     ask.send_replace(memory.is_interrupted);
-    let input = Input::open(&path, &interrupt)?;
+    let mut input = Input::open(&path, &interrupt)?;
+    input.length = input.length.filter(|_| !memory.is_piped);
     let import = Import {
         prefix: prefix.into(),
         batch_records: 2,
@@ -280,5 +283,15 @@ async fn a_resumed_import_that_cannot_sort_writes_nothing_of_a_changed_file() {
         let memory = after_sorted_failure(sorts).await;
         let error = import(&text, &memory, "", true).await.unwrap_err();
         assert!(matches!(error, TransferError::Mismatch { .. }) && memory.keys().is_empty(), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_sorted_pipe_resumes_only_by_sorting() {
+    for sorts in [true, false] {
+        let failed = Arc::into_inner(after_sorted_failure(sorts).await).unwrap();
+        let memory = Arc::new(Memory { is_piped: true, ..failed });
+        let outcome = import(&lines(&SHUFFLED), &memory, "", true).await;
+        assert_eq!((outcome.is_ok(), memory.keys().len()), (sorts, if sorts { 3 } else { 0 }), "{outcome:?}");
     }
 }
