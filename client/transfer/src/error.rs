@@ -28,6 +28,7 @@ pub enum TransferError {
         "the import stopped in the collection {key} of line {line}, which may be incomplete and then expires in 10 minutes; it wrote {} before that line; {resume}", record_count(*records)
     )]
     Collection { key: String, line: u64, records: u64, resume: &'static str, source: BoxError },
+    #[doc(hidden)]
     #[error("the import stopped after writing {}, in the order of their keys; {resume}", record_count(*records))]
     Sorted { records: u64, resume: &'static str, source: BoxError },
     #[error("interrupted after writing {}; {resume}", record_count(*records))]

@@ -15,6 +15,7 @@ pub trait Observer: Send + Sync {
     /// The number of input bytes read so far, before decompression.
     fn read(&self, _bytes: u64) {}
     /// How many of the records that were sorted are written.
+    #[doc(hidden)]
     fn merged(&self, _done: u64, _total: u64) {}
 }
 

@@ -21,6 +21,7 @@ pub trait BatchSink: Send + Sync + 'static {
 }
 
 /// Also takes sorted records.
+#[doc(hidden)]
 pub trait SortedSink: BatchSink {
     /// Announces records by ascending sample keys, each with the bytes near it. Returns the first key and the leader of each
     /// shard, if they are known.

@@ -134,11 +134,13 @@ impl FileImport {
     }
 
     /// Whether [`run_sorted`](Self::run_sorted) pays off. This blocks while it reads ahead in a pipe.
+    #[doc(hidden)]
     pub fn is_large(&self) -> bool {
         !self.segments.is_empty() || self.supply.is_large()
     }
 
     /// As [`run`](Self::run), but in the order of the keys as far as possible.
+    #[doc(hidden)]
     pub async fn run_sorted(self, sink: Arc<impl SortedSink>) -> Result<u64, TransferError> {
         Box::pin(self.run_sorted_with(sink, Sizes::DEFAULT)).await
     }
