@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::dataset::Dataset;
-use super::nodes::Nodes;
+use super::nodes::{BACKGROUND_TIMEOUT, Nodes, POLL};
 
 const CLIENTS: usize = 4;
 const GETS: u64 = 10_000;
@@ -48,6 +48,9 @@ impl ColdReader {
     /// Not finite if no merge was seen.
     pub async fn reads_per_get_beside_compaction(&mut self, nodes: &Nodes) -> Result<f64> {
         nodes.import(Dataset { records: MAX_OVERWRITES.min(self.dataset.records / 5), ..self.dataset })?;
+        for tier in nodes.cold_tiers().await? {
+            eprintln!("  cold tier after the overwrites: files by level {:?}", tier.files_per_level);
+        }
         let (before, mut last_written) = (compactions(nodes).await?, Instant::now());
         let (mut gets, mut device_reads) = (0, 0);
         while gets < 2 * GETS && last_written.elapsed() < MERGE_TIMEOUT {
@@ -58,9 +61,13 @@ impl ColdReader {
                 last_written = Instant::now();
             }
         }
-        nodes.settle(Duration::from_secs(1)).await?;
+        eprintln!("{gets} cold GETs took {device_reads} device reads while the cold tiers were written");
+        // A flush writes too, so only a completed compaction shows that one ran.
+        while gets > 0 && compactions(nodes).await? <= before && last_written.elapsed() < BACKGROUND_TIMEOUT {
+            tokio::time::sleep(POLL).await;
+        }
         let completed = compactions(nodes).await?.saturating_sub(before);
-        eprintln!("{gets} cold GETs took {device_reads} device reads; {completed} compactions have completed");
+        eprintln!("{completed} compactions have completed");
         Ok(if completed == 0 { f64::NAN } else { device_reads as f64 / gets as f64 })
     }
 

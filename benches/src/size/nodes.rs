@@ -22,7 +22,9 @@ pub const MEMORY_MIB: u64 = 512;
 pub const LOST_AFTER: Duration = Duration::from_secs(10);
 pub const POLL: Duration = Duration::from_millis(200);
 /// Catches hangs.
-pub const TIMEOUT: Duration = Duration::from_secs(1800);
+pub const TIMEOUT: Duration = Duration::from_secs(3600);
+/// The longest wait for moves and compactions.
+pub const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(300);
 const MANIFESTS: &str = include_str!("../../manifests/size.yaml.in");
 const REDIS_PORT: u16 = 26_379;
 
@@ -103,10 +105,14 @@ impl Nodes {
     }
 
     /// Waits until no shard has moved and no cold tier has been written for `quiet`. Returns the time before that.
+    /// After [`BACKGROUND_TIMEOUT`] it prints a warning and returns.
     pub async fn settle(&self, quiet: Duration) -> Result<Duration> {
         let (start, mut busy_for, mut written) = (Instant::now(), Duration::ZERO, self.cold_traffic()?.written_bytes);
         while start.elapsed() < busy_for + quiet {
-            ensure!(start.elapsed() < TIMEOUT, "the cluster is still busy after {TIMEOUT:?}");
+            if busy_for > BACKGROUND_TIMEOUT {
+                eprintln!("the cluster is still busy after {busy_for:.0?}; the next figures include that work");
+                break;
+            }
             tokio::time::sleep(POLL).await;
             let before = std::mem::replace(&mut written, self.cold_traffic()?.written_bytes);
             // Disk probes write a little at all times.

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::cold::ColdReader;
 use super::dataset::{Checksum, Dataset};
-use super::nodes::{MEMORY_MIB, Nodes};
+use super::nodes::{BACKGROUND_TIMEOUT, MEMORY_MIB, Nodes};
 use super::repair::{HotClients, await_repair, lose_node};
 use super::usage::{Stopwatch, peak_rss_mib};
 use crate::report::Report;
@@ -203,8 +203,8 @@ impl Run<'_> {
         let after: u64 = tiers.iter().map(|tier| tier.compaction_written_bytes + tier.pending_compaction_bytes).sum();
         let stored: u64 = tiers.iter().map(|tier| tier.sst_bytes).sum();
         let percent = 100.0 * after.saturating_sub(before) as f64 / stored.max(1) as f64;
-        let name = format!("{name}, compaction backlog");
-        self.report.single(&name, "% of the cold tiers", &[percent], "<= 5", |percent| percent <= 5.0);
+        let (name, has_settled) = (format!("{name}, compaction backlog"), busy_for <= BACKGROUND_TIMEOUT);
+        self.report.single(&name, "% of the cold tiers", &[percent], "<= 5", |percent| has_settled && percent <= 5.0);
         Ok(())
     }
 }
