@@ -23,7 +23,7 @@ impl Passes {
         if !is_urgent && !self.0.contains_key(&shard) && self.0.values().any(|pass| !pass.is_urgent) {
             return None;
         }
-        let pass = self.0.entry(shard).or_insert(Pass { next_key: Vec::new(), is_urgent });
+        let pass = self.0.entry(shard).or_insert_with(|| Pass { next_key: Vec::new(), is_urgent });
         pass.is_urgent |= is_urgent;
         // A split may have taken the key.
         Some(if range.contains(&pass.next_key) { range.from_key(&pass.next_key) } else { range.clone() })
