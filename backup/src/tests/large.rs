@@ -85,6 +85,21 @@ async fn a_page_list_serves_restores_patches_and_garbage_collection() {
     assert_eq!(next.shards[0].records(), 100);
 }
 
+/// Earlier releases store only the number of loaded pages, counted across all shards.
+#[tokio::test]
+async fn a_checkpoint_counts_pages_as_earlier_releases_do() {
+    let (_directory, repository) = open(None);
+    let page = |key: u8| PageRef { last_key: hex(&[key]), ..PageRef::default() };
+    let shards = ["bd", "", "f"].map(|keys| Shard { pages: keys.bytes().map(page).collect(), ..Shard::default() });
+    let manifest = Manifest { summary: summary("1", 1), shards: shards.into(), cut: None, overlay: None };
+    let image = Image::new(&repository, manifest);
+    for (pages, next_key) in [(0, ""), (1, "b\0"), (2, "d\0"), (3, "f\0")] {
+        assert_eq!(image.key_after_pages(pages), next_key);
+        assert_eq!(image.pages_before(next_key.as_bytes()), pages);
+    }
+    assert_eq!(image.pages_before(b"d"), 1, "the second page's last key is not loaded yet");
+}
+
 #[tokio::test]
 async fn garbage_collection_is_exact_when_marks_and_listings_exceed_their_memory() {
     let ((directory, repository), mut pages) = (open(None), Vec::new());
