@@ -323,7 +323,9 @@ async fn a_backup_larger_than_a_node_is_restored_under_the_default_policy() -> R
         spec = spec.object("StorageTier", tier, json!({"size": "64Mi"}));
     }
     let target = Cluster::start(spec)?;
-    target.run(&["restore", &url])?;
+    let output = target.thermoctl(&["restore", &url]).output()?;
+    let has_stalled = String::from_utf8_lossy(&output.stderr).contains("cannot spread the shards");
+    ensure!(output.status.success() && !has_stalled, "{output:?}");
     let client = target.client().await?;
     for number in 0..RECORDS {
         let record = client.get(format!("{number:04}")).await?;
