@@ -194,7 +194,7 @@ pub(super) fn noise(seed: u64) -> Vec<u8> {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state ^ (state >> 32)).to_le_bytes()
     };
-    std::iter::repeat_with(next).take(8192).flatten().collect()
+    std::iter::repeat_with(next).take(8192).collect::<Vec<_>>().into_flattened()
 }
 
 /// Starts a restore as the plugin does for a user at a terminal, and waits for its question.
