@@ -4,7 +4,7 @@ use std::hint::black_box;
 use std::path::Path;
 
 use rocksdb::DB;
-use thermocline_engine::Durability;
+use thermocline_engine::{Durability, KeyRange, ScanOptions};
 
 use crate::baseline::{rocksdb, rocksdb_with_tickers};
 use crate::load::{Bench, Draw, by_threads, in_turn, key, rate, value};
@@ -24,6 +24,8 @@ pub enum Figure {
     Seeks,
     /// Hits of the row cache.
     CachedReads,
+    /// Scans of cached blocks.
+    CachedScans,
     /// Batches and multi-gets.
     Batches,
     /// Reads of more data than memory.
@@ -47,6 +49,11 @@ pub fn run(bench: &Bench, report: &mut Report, only: &[Figure]) -> anyhow::Resul
     if wanted(Figure::CachedReads) {
         for (bytes, draw) in sizes_and_draws() {
             cached_reads(bench, report, bytes, draw)?;
+        }
+    }
+    if wanted(Figure::CachedScans) {
+        for bytes in [100, 1000] {
+            cached_scans(bench, report, bytes)?;
         }
     }
     if wanted(Figure::Batches) {
@@ -98,6 +105,35 @@ fn puts(
     let by = if threads == 1 { "1 thread".to_owned() } else { format!("{threads} threads") };
     let name = format!("single puts, {bytes} B, {draw}, durability Wal, {by}{against}");
     report.pair(&name, "puts/s", &pairs, ">= 0.95 x", |ratio| ratio >= 0.95);
+    Ok(())
+}
+
+/// Whole scans of 32 MB of keys and values, which fit the block cache.
+fn cached_scans(bench: &Bench, report: &mut Report, bytes: usize) -> anyhow::Result<()> {
+    const SCANS_PER_ROUND: usize = 5;
+    let (value, record_bytes) = (value(&mut bench.random(), bytes), key(0).len() + bytes);
+    let records = 32_000_000 / record_bytes;
+    let engine = engine(&bench.folder.join("ours"), MEMORY, 8 << 20)?;
+    for number in 0..records as u64 {
+        engine.put(&key(number), &value, Durability::Wal)?;
+    }
+    engine.flush()?;
+    let scan = || -> anyhow::Result<()> {
+        let (snapshot, mut scanned) = (engine.snapshot()?, 0);
+        for record in snapshot.scan(&KeyRange::all(), ScanOptions::default()) {
+            black_box(record?);
+            scanned += 1;
+        }
+        anyhow::ensure!(scanned == records, "a scan returned {scanned} of {records} records");
+        Ok(())
+    };
+    scan()?;
+    let mut rates = Vec::new();
+    for _ in 0..bench.rounds * SCANS_PER_ROUND {
+        rates.push(rate(records * record_bytes, scan)? / 1e9);
+    }
+    let name = format!("scan of cached blocks, {bytes} B, 1 thread");
+    report.single(&name, "GB/s", &rates, ">= 2", |gigabytes| gigabytes >= 2.0);
     Ok(())
 }
 
