@@ -14,7 +14,7 @@ use thermocline_proto::replica::v1::repair_client::RepairClient;
 use thermocline_shard::command::{Freeze, Thaw};
 use thermocline_shard::fitness::Fitness;
 use thermocline_shard::host::{AskError, Asks, FrozenShard, SendRates};
-use thermocline_shard::machine::Snapshot;
+use thermocline_shard::machine::{ExportedData, Snapshot};
 use thermocline_shard::operation::Outcome;
 use thermocline_shard::raft::{Leases, Member, SnapshotMeta, Transport, TransportError, TypeConfig, Vote, message};
 use thermocline_shard::{NodeId, RangeError, ReplicaId, Role, ShardId};
@@ -185,8 +185,12 @@ impl Transport for Wire {
         member: Member,
         vote: Vote,
         meta: SnapshotMeta,
-        snapshot: Snapshot,
+        mut snapshot: Snapshot,
     ) -> Result<SnapshotResponse<TypeConfig>, TransportError> {
+        if member.role == Role::Witness {
+            // A witness would discard the records. The role makes any data replica refuse this snapshot.
+            (snapshot.role, snapshot.data) = (Role::Witness, ExportedData::Nothing);
+        }
         let sending = Sending {
             lines: &self.lines,
             rates: &self.rates,
