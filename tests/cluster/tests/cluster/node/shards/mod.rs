@@ -373,6 +373,23 @@ async fn a_copy_keeps_to_its_rate_tells_how_far_it_is_and_stands_still_while_it_
 
 #[suite::slow]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_witness_moves_without_the_records_of_its_shard() {
+    let cluster = NodeGroup::grown(4, &[]).await;
+    // At the move's rate limit, these records would take over half an hour.
+    for number in 0..64 {
+        cluster.put(0, &format!("key{number:02}"), &letters(number, 64 << 10)).await;
+    }
+    let witness = async || cluster.led(FIRST).await?.1.members.into_iter().find(|member| member.witness);
+    let from = eventually("the shard has a witness", witness).await.node;
+    let to = cluster.status(3).await.node_id;
+    let order = |job| Change::MoveReplica(v1::MoveReplica { job, from, to, bytes_per_second: 1 << 10 });
+    cluster.run_job(FIRST, order).await;
+    assert_eq!(eventually("the shard has a witness", witness).await.node, to);
+    cluster.stop();
+}
+
+#[suite::slow]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_goes_on_where_it_was_when_the_node_that_gets_it_has_started_again() {
     let mut cluster = NodeGroup::grown(4, &[]).await;
     for number in 0..48 {
