@@ -18,6 +18,10 @@ use crate::{
 };
 
 const MIN_MERGES: usize = 4;
+/// Shards take turns in slices of at least this size. Otherwise some nodes fill first, and the planner moves their shards away.
+const MIN_SLICE_BYTES: u64 = 128 << 20;
+/// Each slice takes an entry in the progress file.
+const MAX_SLICES: u64 = 256;
 
 #[derive(Clone, Copy)]
 pub(super) struct Sizes {
@@ -162,7 +166,8 @@ async fn write_next<S: SortedSink>(mut lane: Lane, sink: Arc<S>, sizes: Sizes) -
     Ok(Some(Lane { last_key, records, ..lane }))
 }
 
-/// Divides all keys into ranges whose leaders take turns, and says how many to write at once. `shards` has first keys and leaders.
+/// Divides all keys into ranges whose shards and leaders take turns, and says how many to write at once.
+/// `shards` has first keys and leaders.
 fn plan_lanes(samples: &[(Bytes, u64)], shards: Vec<(Bytes, u64)>) -> (Vec<KeyRange>, usize) {
     let mut starts: BTreeMap<Bytes, u64> = shards.into_iter().collect();
     if starts.len() < MIN_MERGES {
@@ -172,14 +177,30 @@ fn plan_lanes(samples: &[(Bytes, u64)], shards: Vec<(Bytes, u64)>) -> (Vec<KeyRa
     }
     starts.entry(Bytes::new()).or_default();
     let ends = starts.keys().skip(1).cloned().chain([Bytes::new()]);
-    let (mut turns, mut lanes) = (BTreeMap::<u64, usize>::new(), Vec::<(usize, KeyRange)>::new());
+    let slice_bytes = MIN_SLICE_BYTES.max(samples.iter().map(|(_, bytes)| bytes).sum::<u64>() / MAX_SLICES);
+    let (mut turns, mut lanes) = (BTreeMap::<u64, usize>::new(), Vec::new());
     for ((start, leader), end) in starts.iter().zip(ends) {
         let turn = turns.entry(*leader).or_default();
         *turn += 1;
-        lanes.extend(KeyRange::new(start.clone(), end).ok().map(|range| (*turn, range)));
+        let parts = slices(start, end, samples, slice_bytes);
+        lanes.extend(parts.into_iter().enumerate().map(|(round, range)| ((round, *turn), range)));
     }
-    lanes.sort_by_key(|(turn, _)| *turn);
+    lanes.sort_by_key(|(order, _)| *order);
     (lanes.into_iter().map(|(_, range)| range).collect(), (2 * turns.len()).clamp(MIN_MERGES, MAX_MERGES))
+}
+
+/// Cuts a range at sample keys. An empty `end` is unbounded.
+fn slices(start: &Bytes, end: Bytes, samples: &[(Bytes, u64)], slice_bytes: u64) -> Vec<KeyRange> {
+    let (mut bounds, mut filled) = (vec![start.clone()], 0);
+    for (key, bytes) in samples.iter().filter(|(key, _)| key >= start && (end.is_empty() || *key < end)) {
+        if filled >= slice_bytes && bounds.last() != Some(key) {
+            bounds.push(key.clone());
+            filled = 0;
+        }
+        filled += bytes;
+    }
+    bounds.push(end);
+    bounds.windows(2).filter_map(|pair| KeyRange::new(pair[0].clone(), pair[1].clone()).ok()).collect()
 }
 
 #[cfg(test)]
@@ -193,5 +214,14 @@ mod tests {
         let expected = expected.map(|(start, end)| KeyRange::new(start, end).unwrap());
         assert_eq!(plan_lanes(&[], shards.to_vec()), (expected.to_vec(), 6));
         assert_eq!(plan_lanes(&[], Vec::new()).0, [KeyRange::all()]);
+    }
+
+    #[test]
+    fn every_shard_gets_a_slice_before_any_gets_another() {
+        let shards = [("", 1), ("c", 1), ("e", 2), ("g", 2)].map(|(start, leader)| (Bytes::from(start), leader));
+        let samples = ["a", "b", "b", "c", "e", "g", "h"].map(|key| (Bytes::from(key), MIN_SLICE_BYTES));
+        let expected = [("", "b"), ("e", "g"), ("c", "e"), ("g", "h"), ("b", "c"), ("h", "")];
+        let expected = expected.map(|(start, end)| KeyRange::new(start, end).unwrap());
+        assert_eq!(plan_lanes(&samples, shards.to_vec()).0, expected);
     }
 }
