@@ -15,6 +15,8 @@ use crate::ranges::{self, RangeSet};
 pub(super) const LANES_PER_NODE: usize = 3;
 /// Nodes pass a restore's state on with every greeting. A range that is left out is loaded again, which changes nothing.
 const CHECKPOINT_KEY_BYTES: usize = 16 << 10;
+/// Each started shard takes a range in the checkpoint. With more shards than this, one is too small to unbalance the nodes.
+const MAX_ROTATED_SHARDS: usize = 64;
 
 /// The first key of each shard, ascending, and the node that gets its loads.
 #[derive(Default)]
@@ -40,6 +42,8 @@ impl Shards {
 pub(super) struct Lanes {
     selected: RangeSet,
     unclaimed: RangeSet,
+    /// The rest of the lanes that have had their turn.
+    yielded: RangeSet,
     /// The rest of each running lane.
     running: Vec<Range<Bytes>>,
 }
@@ -52,7 +56,7 @@ impl Lanes {
         for range in loaded {
             unclaimed.remove(&(range.start.clone()..range.end.clone()));
         }
-        Self { selected, unclaimed, running: Vec::new() }
+        Self { selected, unclaimed, yielded: RangeSet::default(), running: Vec::new() }
     }
 
     /// Starts a lane in the first shard of the least busy node, unless `limit` lanes are running.
@@ -60,6 +64,26 @@ impl Lanes {
         if self.running.len() >= limit {
             return None;
         }
+        self.claim_unclaimed(shards).or_else(|| {
+            self.unclaimed = self.unclaimed.iter().chain(std::mem::take(&mut self.yielded).iter()).collect();
+            self.claim_unclaimed(shards)
+        })
+    }
+
+    /// Ends the running lanes if other shards wait for a turn, and returns whether it did.
+    /// Otherwise some nodes fill first, and the planner moves their shards away.
+    pub(super) fn rotate(&mut self, shards: &Shards) -> bool {
+        if shards.0.len() > MAX_ROTATED_SHARDS || (self.unclaimed.is_empty() && self.yielded.is_empty()) {
+            return false;
+        }
+        if self.unclaimed.is_empty() {
+            self.unclaimed = std::mem::take(&mut self.yielded);
+        }
+        self.yielded = self.yielded.iter().chain(self.running.drain(..)).collect();
+        true
+    }
+
+    fn claim_unclaimed(&mut self, shards: &Shards) -> Option<Range<Bytes>> {
         let busy: Vec<u64> = self.running.iter().map(|rest| shards.locate(&rest.start).0).collect();
         let (mut best, mut fewest) = (None, LANES_PER_NODE);
         for mut rest in self.unclaimed.iter() {
@@ -86,7 +110,7 @@ impl Lanes {
     }
 
     pub(super) fn is_finished(&self) -> bool {
-        self.unclaimed.is_empty() && self.running.is_empty()
+        self.unloaded().next().is_none()
     }
 
     /// All selected keys before this one are loaded.
@@ -111,7 +135,7 @@ impl Lanes {
     }
 
     fn unloaded(&self) -> impl Iterator<Item = Range<Bytes>> {
-        self.unclaimed.iter().chain(self.running.iter().cloned())
+        self.unclaimed.iter().chain(self.yielded.iter()).chain(self.running.iter().cloned())
     }
 }
 
@@ -161,6 +185,24 @@ mod tests {
         assert_eq!(rest, [range("aa", "e"), range("m", "z")]);
         assert_eq!(lanes.frontier(), "aa");
         assert_eq!(resumed("aa", &[]).claim(&Shards::default(), 9), Some(range("aa", "z")));
+    }
+
+    #[test]
+    fn shards_take_turns_and_continue_where_they_stopped() {
+        let shards =
+            Shards::new([("", 1), ("b", 1), ("c", 2), ("d", 2)].map(|(start, node)| (Bytes::from(start), node)).into());
+        let mut lanes = resumed("", &[]);
+        assert_eq!(claim_all(&mut lanes, &shards, 2), [range("a", "b"), range("c", "d")]);
+        lanes.advance(&range("aa", "b"));
+        assert!(lanes.rotate(&shards));
+        assert_eq!(lanes.frontier(), "aa");
+        assert_eq!(claim_all(&mut lanes, &shards, 2), [range("b", "c"), range("d", "z")]);
+        assert!(lanes.rotate(&shards));
+        assert_eq!(
+            claim_all(&mut lanes, &shards, 4),
+            [range("aa", "b"), range("c", "d"), range("b", "c"), range("d", "z")]
+        );
+        assert!(!lanes.rotate(&shards));
     }
 
     #[test]

@@ -113,6 +113,9 @@ impl<'a> Loader<'a> {
         // A node applies one load while it receives the next.
         let limit = (2 * sender.routes.channels.len()).clamp(LANES_PER_NODE, most);
         let (shards, deadline) = (sender.routes.in_source(&plan.selection), Instant::now() + ROUND);
+        if self.lanes.rotate(&shards) {
+            self.paused.clear();
+        }
         let readers = limit.min(sender.routes.shards.len()).max(1) as u64;
         let (mut running, mut failure) = (FuturesUnordered::new(), None);
         loop {
