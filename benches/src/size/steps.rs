@@ -20,7 +20,7 @@ use crate::report::Report;
 const MERGE_DELAY: Duration = Duration::from_secs(6);
 const QUIET: Duration = Duration::from_secs(1);
 const WARM_UP: Duration = Duration::from_secs(2);
-const BASELINE: Duration = Duration::from_secs(5);
+const BASELINE: Duration = Duration::from_secs(20);
 
 /// In the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]

@@ -7,8 +7,8 @@ use std::thread;
 
 /// Of a core that is wanted such a thread gets about a tenth: a copy still arrives where a machine is always busy.
 pub(crate) const NICENESS: i32 = 10;
-/// A repair gets about a sixth. Several run at once, and at full priority they would crowd out the clients.
-pub(crate) const URGENT_NICENESS: i32 = 7;
+/// A repair gets about an eighth. Several run at once, and at full priority they would crowd out the clients.
+pub(crate) const URGENT_NICENESS: i32 = 9;
 /// A repair yields after so many bytes of records.
 const TURN_BYTES: usize = 32 << 10;
 
