@@ -46,7 +46,7 @@ pub(crate) use rates::Rates;
 pub use recorder::HeatRecorder;
 #[doc(hidden)]
 pub use successors::Successors;
-pub(crate) use tracker::Heat;
+pub(crate) use tracker::{Heat, ScanHeat};
 pub(crate) use usefulness::Usefulness;
 pub use usefulness::{LEAST_USEFUL_SHARE, PrefetchStatistics};
 

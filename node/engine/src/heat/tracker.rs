@@ -17,7 +17,7 @@ use super::{AccessEvent, AccessKind, BYTES_PER_FAST_KEY, HeatConfig, HeatDigest,
 use crate::environment::Environment;
 use crate::error::Result;
 use crate::format::meta;
-use crate::placement::{Placement, TierRead, hash};
+use crate::placement::{Placement, ScannedKeys, TierRead, hash};
 use crate::range::KeyRange;
 use crate::rocks::Database;
 use crate::tier::identity;
@@ -118,9 +118,8 @@ impl Heat {
         self.placement.count_read(key, bytes, tier);
     }
 
-    pub(crate) fn record_scanned(&self, key: &[u8], bytes: usize, tier: usize) {
-        self.sample_read(key, bytes, tier);
-        self.placement.scanned(key, tier);
+    pub(crate) const fn begin_scan(&self) -> ScanHeat<'_> {
+        ScanHeat { heat: self, keys: ScannedKeys::new(&self.placement) }
     }
 
     fn sample_read(&self, key: &[u8], bytes: usize, tier: usize) {
@@ -215,6 +214,19 @@ impl Heat {
     /// Memory that the rates may come to hold, in bytes.
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.config.maximum_memory_bytes() as u64
+    }
+}
+
+/// Takes the records of one scan.
+pub(crate) struct ScanHeat<'a> {
+    heat: &'a Heat,
+    keys: ScannedKeys<'a>,
+}
+
+impl ScanHeat<'_> {
+    pub(crate) fn record(&mut self, key: &[u8], bytes: usize, tier: usize) {
+        self.heat.sample_read(key, bytes, tier);
+        self.keys.push(key, tier);
     }
 }
 

@@ -62,8 +62,8 @@ fn repeated_scans_of_the_slowest_tier_make_a_key_hot() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(folder.path(), 2);
     let heat = &engine.placer().heat;
-    (0..1000_u32).for_each(|once| heat.record_scanned(&once.to_be_bytes(), 100, 1));
-    (0..1000).for_each(|_| heat.record_scanned(b"member", 100, 1));
+    (0..1000_u32).for_each(|once| heat.begin_scan().record(&once.to_be_bytes(), 100, 1));
+    (0..1000).for_each(|_| heat.begin_scan().record(b"member", 100, 1));
     assert_eq!(surveyed(&engine), [(b"member".to_vec(), 1)]);
 }
 

@@ -22,6 +22,7 @@ mod occupancy;
 mod queue;
 mod reuse;
 mod rule;
+mod scanned;
 #[cfg(test)]
 mod simulation_test;
 mod sketch;
@@ -42,6 +43,7 @@ pub(crate) use inflow::Inflow;
 pub(crate) use occupancy::{Occupancy, WritePace};
 pub(crate) use queue::{Admitted, PromotionQueue, TierRead};
 pub(crate) use rule::Rule;
+pub(crate) use scanned::ScannedKeys;
 pub(crate) use sketch::MAX_COUNT;
 
 /// The sketches take at most this part of the memory ...
@@ -139,13 +141,6 @@ impl Placement {
             let TierRead { tier, version, attributes, value, before } = read;
             let read = Some(TierRead { tier, version, attributes, value: value.clone(), before });
             self.queue.offer(Admitted { key: Bytes::copy_from_slice(key), to, read });
-        }
-    }
-
-    /// A scan passed a record. That keeps the record in its tier but promotes nothing: a scan reads every tier anyway.
-    pub(crate) fn scanned(&self, key: &[u8], tier: usize) {
-        if let Some(own) = self.filters.get(tier) {
-            self.incremented(tier, key, own.sketch.increment(hash(key)));
         }
     }
 

@@ -39,6 +39,11 @@ impl Sketch {
         &self.0[((u128::from(hash) * self.0.len() as u128) >> 64) as usize]
     }
 
+    /// Loads a hash's counters into the CPU's cache.
+    pub(super) fn prefetch(&self, hash: u64) {
+        std::hint::black_box(self.word(hash).load(Ordering::Relaxed));
+    }
+
     /// Counts a read. Returns the count before it.
     pub(super) fn increment(&self, hash: u64) -> u8 {
         let slot = self.word(hash);

@@ -18,6 +18,7 @@ use crate::error::{EngineError, Result, RocksContext};
 use crate::format::record::{RecordKind, RecordRef};
 use crate::format::{keys, meta};
 use crate::guard::Guard;
+use crate::heat::ScanHeat;
 use crate::limits::READAHEAD_BYTES;
 use crate::quarantine::{Entry, QuarantineView};
 use crate::range::KeyRange;
@@ -52,6 +53,8 @@ const WITHIN_BLOCK: u64 = 8;
 const PAGE_READAHEAD_BYTES: usize = 20 << 10;
 /// A read of reach 0 runs on an async worker, so it gives up after this many records or deletes.
 const STEPS_IN_MEMORY: u64 = 1024;
+/// A long scan checks its deadline after so many records.
+const STEPS_PER_CLOCK: u64 = 16;
 /// The readahead of a whole range above the slowest tier. Each of the many files of level 0 has a buffer of this size.
 const FASTER_READAHEAD_BYTES: usize = 512 << 10;
 
@@ -104,7 +107,8 @@ pub struct Scan<'a> {
     deadline: Duration,
     cancel: Option<Arc<Cancel>>,
     slab: Slab,
-    adds_heat: bool,
+    heat: Option<ScanHeat<'a>>,
+    steps: u64,
     ended: bool,
 }
 
@@ -201,8 +205,9 @@ impl<'a> Snapshot<'a> {
             }
         }
         self.reader.storage.stats.scanned();
+        let mut heat = self.reader.placer.heat.begin_scan();
         for ((key, record), tier) in &records {
-            self.reader.placer.heat.record_scanned(key, record.value.len(), *tier);
+            heat.record(key, record.value.len(), *tier);
         }
         Ok(Probe::Ready(records.into_iter().map(|(record, _)| record).collect()))
     }
@@ -224,7 +229,7 @@ impl<'a> Snapshot<'a> {
     /// As [`scan`](Self::scan), for background work: it adds no heat, fills no cache and is not counted.
     #[must_use]
     pub fn peek_scan(&self, range: &KeyRange, options: ScanOptions) -> Scan<'_> {
-        Scan { adds_heat: false, ..self.begin_scan(range, options, Reach::Few) }
+        Scan { heat: None, ..self.begin_scan(range, options, Reach::Few) }
     }
 
     fn begin_scan(&self, range: &KeyRange, options: ScanOptions, reach: Reach) -> Scan<'_> {
@@ -326,7 +331,8 @@ impl<'a> Scan<'a> {
             options,
             cancel: None,
             slab: Slab::default(),
-            adds_heat: true,
+            heat: Some(reader.placer.heat.begin_scan()),
+            steps: 0,
             ended: false,
         }
     }
@@ -339,7 +345,8 @@ impl<'a> Scan<'a> {
         taken: Duration,
         adds_heat: bool,
     ) -> Self {
-        Self { adds_heat, ..Self::new(reader, Source::Held(cursor), options, taken) }
+        let scan = Self::new(reader, Source::Held(cursor), options, taken);
+        if adds_heat { scan } else { Self { heat: None, ..scan } }
     }
 
     /// Ends the scan with [`EngineError::Cancelled`] once this is asked for, also between two records far apart.
@@ -350,11 +357,13 @@ impl<'a> Scan<'a> {
     }
 
     /// Fails where the scan must not go on.
-    fn check(&self) -> Result<()> {
+    fn check(&mut self) -> Result<()> {
         if let Some(cancel) = &self.cancel {
             cancel.check()?;
         }
-        if self.reader.storage.environment.clock.monotonic() > self.deadline {
+        self.steps += 1;
+        let reads_clock = self.steps <= SHORT || self.steps.is_multiple_of(STEPS_PER_CLOCK);
+        if reads_clock && self.reader.storage.environment.clock.monotonic() > self.deadline {
             return Err(EngineError::ScanExpired);
         }
         Ok(())
@@ -390,8 +399,8 @@ impl Iterator for Scan<'_> {
                 Ok(Some(None)) => {}
                 Ok(Some(Some((key, record, tier)))) => {
                     self.left -= 1;
-                    if self.adds_heat {
-                        self.reader.placer.heat.record_scanned(&key, record.value.len(), tier);
+                    if let Some(heat) = &mut self.heat {
+                        heat.record(&key, record.value.len(), tier);
                     }
                     return Some(Ok((key, record)));
                 }
