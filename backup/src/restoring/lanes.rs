@@ -41,9 +41,8 @@ impl Shards {
 
 pub(super) struct Lanes {
     selected: RangeSet,
-    unclaimed: RangeSet,
-    /// The rest of the lanes that have had their turn.
-    yielded: RangeSet,
+    /// The range that has waited longest is first.
+    unclaimed: Vec<Range<Bytes>>,
     /// The rest of each running lane.
     running: Vec<Range<Bytes>>,
 }
@@ -56,51 +55,43 @@ impl Lanes {
         for range in loaded {
             unclaimed.remove(&(range.start.clone()..range.end.clone()));
         }
-        Self { selected, unclaimed, yielded: RangeSet::default(), running: Vec::new() }
+        Self { selected, unclaimed: unclaimed.iter().collect(), running: Vec::new() }
     }
 
-    /// Starts a lane in the first shard of the least busy node, unless `limit` lanes are running.
+    /// Starts a lane in the next shard of the least busy node, unless `limit` lanes are running.
     pub(super) fn claim(&mut self, shards: &Shards, limit: usize) -> Option<Range<Bytes>> {
         if self.running.len() >= limit {
             return None;
         }
-        self.claim_unclaimed(shards).or_else(|| {
-            self.unclaimed = self.unclaimed.iter().chain(std::mem::take(&mut self.yielded).iter()).collect();
-            self.claim_unclaimed(shards)
-        })
-    }
-
-    /// Ends the running lanes if other shards wait for a turn, and returns whether it did.
-    /// Otherwise some nodes fill first, and the planner moves their shards away.
-    pub(super) fn rotate(&mut self, shards: &Shards) -> bool {
-        if shards.0.len() > MAX_ROTATED_SHARDS || (self.unclaimed.is_empty() && self.yielded.is_empty()) {
-            return false;
-        }
-        if self.unclaimed.is_empty() {
-            self.unclaimed = std::mem::take(&mut self.yielded);
-        }
-        self.yielded = self.yielded.iter().chain(self.running.drain(..)).collect();
-        true
-    }
-
-    fn claim_unclaimed(&mut self, shards: &Shards) -> Option<Range<Bytes>> {
         let busy: Vec<u64> = self.running.iter().map(|rest| shards.locate(&rest.start).0).collect();
         let (mut best, mut fewest) = (None, LANES_PER_NODE);
-        for mut rest in self.unclaimed.iter() {
+        for (index, mut rest) in self.unclaimed.iter().cloned().enumerate() {
             while !rest.is_empty() && fewest > 0 {
                 let (node, later) = shards.locate(&rest.start);
                 let end = later.first().map_or(&rest.end, |(next, _)| next.min(&rest.end)).clone();
                 let lanes = busy.iter().filter(|other| **other == node).count();
                 if lanes < fewest {
-                    (best, fewest) = (Some(rest.start.clone()..end.clone()), lanes);
+                    (best, fewest) = (Some((index, rest.start.clone()..end.clone())), lanes);
                 }
                 rest.start = end;
             }
         }
-        let range = best?;
-        self.unclaimed.remove(&range);
+        let (index, range) = best?;
+        let Range { start, end } = self.unclaimed[index].clone();
+        let others = [start..range.start.clone(), range.end.clone()..end];
+        self.unclaimed.splice(index..=index, others.into_iter().filter(|other| !other.is_empty()));
         self.running.push(range.clone());
         Some(range)
+    }
+
+    /// Ends the running lanes if other shards wait for a turn, and returns whether it did.
+    /// Otherwise some nodes fill first, and the planner moves their shards away.
+    pub(super) fn rotate(&mut self, shards: &Shards) -> bool {
+        let rotates = shards.0.len() <= MAX_ROTATED_SHARDS && !self.unclaimed.is_empty();
+        if rotates {
+            self.unclaimed.append(&mut self.running);
+        }
+        rotates
     }
 
     /// The lane with this end has only `rest` left.
@@ -135,7 +126,7 @@ impl Lanes {
     }
 
     fn unloaded(&self) -> impl Iterator<Item = Range<Bytes>> {
-        self.unclaimed.iter().chain(self.yielded.iter()).chain(self.running.iter().cloned())
+        self.unclaimed.iter().chain(&self.running).cloned()
     }
 }
 
@@ -188,20 +179,16 @@ mod tests {
     }
 
     #[test]
-    fn shards_take_turns_and_continue_where_they_stopped() {
-        let shards =
-            Shards::new([("", 1), ("b", 1), ("c", 2), ("d", 2)].map(|(start, node)| (Bytes::from(start), node)).into());
+    fn shards_take_equal_turns_and_continue_where_they_stopped() {
+        let shards = Shards::new(["", "b", "c"].map(|start| (Bytes::from(start), 1)).into());
         let mut lanes = resumed("", &[]);
-        assert_eq!(claim_all(&mut lanes, &shards, 2), [range("a", "b"), range("c", "d")]);
-        lanes.advance(&range("aa", "b"));
+        assert_eq!(claim_all(&mut lanes, &shards, 2), [range("a", "b"), range("b", "c")]);
+        lanes.advance(&range("bb", "c"));
         assert!(lanes.rotate(&shards));
-        assert_eq!(lanes.frontier(), "aa");
-        assert_eq!(claim_all(&mut lanes, &shards, 2), [range("b", "c"), range("d", "z")]);
+        assert_eq!(lanes.loaded().iter().collect::<Vec<_>>(), [range("b", "bb")]);
+        assert_eq!(claim_all(&mut lanes, &shards, 2), [range("c", "z"), range("a", "b")]);
         assert!(lanes.rotate(&shards));
-        assert_eq!(
-            claim_all(&mut lanes, &shards, 4),
-            [range("aa", "b"), range("c", "d"), range("b", "c"), range("d", "z")]
-        );
+        assert_eq!(claim_all(&mut lanes, &shards, 3), [range("bb", "c"), range("c", "z"), range("a", "b")]);
         assert!(!lanes.rotate(&shards));
     }
 

@@ -113,7 +113,8 @@ impl<'a> Loader<'a> {
         // A node applies one load while it receives the next.
         let limit = (2 * sender.routes.channels.len()).clamp(LANES_PER_NODE, most);
         let (shards, deadline) = (sender.routes.in_source(&plan.selection), Instant::now() + ROUND);
-        if self.lanes.rotate(&shards) {
+        // A reopened lane would repeat a renamed key whose name record it has not sent yet.
+        if !plan.selection.is_prefix() && self.lanes.rotate(&shards) {
             self.paused.clear();
         }
         let readers = limit.min(sender.routes.shards.len()).max(1) as u64;

@@ -57,7 +57,7 @@ impl Selection {
         self.source == RestoredKeys::default()
     }
 
-    const fn is_prefix(&self) -> bool {
+    pub(super) const fn is_prefix(&self) -> bool {
         !self.source.prefix.is_empty()
     }
 
