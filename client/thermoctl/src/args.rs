@@ -335,8 +335,7 @@ pub enum PolicyCommand {
         #[arg(short, long, value_name = "FILE")]
         file: PathBuf,
     },
-    /// Pause tier moves, including eviction. The fastest tier then fills up, and writes are rejected once the free space
-    /// of its device is below the reserve
+    /// Pause tier moves, including eviction. Writes are refused once the fastest tier is full.
     Pause(PolicyTarget),
     /// Resume tier moves
     Resume(PolicyTarget),

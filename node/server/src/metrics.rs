@@ -178,7 +178,7 @@ definitions! {
     ARCHIVE_VALUES = Counter "thermocline_archive_values_total" ["action"] "Values that this node archived (replaced with a stub), fetched (read from the archive) or recalled (stored again).";
 
     REDIS_DURATION = Histogram "thermocline_redis_command_duration_seconds" ["kind"] "Latency of Redis commands, by kind (read, write or other). Commands that run together each count the whole time.";
-    REDIS_ERRORS = Counter "thermocline_redis_errors_total" ["code"] "Error replies to Redis clients, by code. TRYAGAIN means an unavailable shard or contention, and OOM full client buffers.";
+    REDIS_ERRORS = Counter "thermocline_redis_errors_total" ["code"] "Error replies to Redis clients, by code. TRYAGAIN means an unavailable or overloaded shard, and OOM full tiers or client buffers.";
     REDIS_SERVER_ERRORS = Counter "thermocline_redis_server_errors_total" [] "Error replies to valid Redis commands: TRYAGAIN, OOM, and ERR for a dropped reply or a call that the storage failed or refused.";
     REDIS_RECEIVED_BYTES = Counter "thermocline_redis_received_bytes_total" [] "Bytes received from Redis clients.";
     REDIS_SENT_BYTES = Counter "thermocline_redis_sent_bytes_total" [] "Bytes sent to Redis clients.";
