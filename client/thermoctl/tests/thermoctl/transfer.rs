@@ -89,7 +89,9 @@ async fn empty_keys_under_a_prefix_cause_one_warning() {
         fs::write(&file, text).unwrap();
         let imported = cluster.run(&["import", file.to_str().unwrap(), "--prefix", name]).await;
         assert!(imported.code == 0 && imported.stderr.starts_with("warning: line 2 has an empty key"), "{imported:?}");
-        assert_eq!(imported.stderr.lines().count(), 1, "{imported:?}");
+        let repeats = usize::from(name == "a.csv");
+        assert_eq!(imported.stderr.matches("warning: repeated keys").count(), repeats, "{imported:?}");
+        assert_eq!(imported.stderr.lines().count(), 1 + repeats, "{imported:?}");
     }
     assert_eq!(cluster.run(&["scan"]).await.stdout, "a.csv\t2\na.jsonl\t2\n");
 }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use thermocline_client::Error as ClientError;
 use thermocline_proto::{MAX_KEY_BYTES, v1::TypedRecord};
 
@@ -264,6 +265,7 @@ async fn a_sorted_import_resumes_on_either_path_without_repeating_records() {
         let memory = after_sorted_failure(sorts).await;
         assert_eq!(import(&(lines(&SHUFFLED) + &lines(&["z"])), &memory, "", true).await.unwrap(), 8);
         assert_eq!(memory.keys(), ["c", "d", "e", "z"]);
+        assert!(memory.warnings.lock().unwrap().is_empty(), "records that are read again are no repeats");
     }
 }
 
@@ -293,5 +295,34 @@ async fn a_sorted_pipe_resumes_only_by_sorting() {
         let memory = Arc::new(Memory { is_piped: true, ..failed });
         let outcome = import(&lines(&SHUFFLED), &memory, "", true).await;
         assert_eq!((outcome.is_ok(), memory.keys().len()), (sorts, if sorts { 3 } else { 0 }), "{outcome:?}");
+    }
+}
+
+#[tokio::test]
+async fn repeated_keys_cause_one_warning_on_either_path_even_if_the_import_stops() {
+    for (sorts, tail) in [(false, ""), (true, ""), (false, "torn"), (true, "torn")] {
+        let memory = Arc::new(Memory { sorts, ..Memory::default() });
+        let text = lines(&["z", "b", "z", "a", "m", "c", "z", "b"]) + tail;
+        assert_eq!(import(&text, &memory, "p/", false).await.ok(), tail.is_empty().then_some(8));
+        let expected = r#"repeated keys, such as "p/b": at least 3 records replaced by a later one with the same key"#;
+        assert_eq!(*memory.warnings.lock().unwrap(), [expected]);
+    }
+}
+
+#[tokio::test]
+async fn lines_of_a_collection_and_namesakes_in_other_databases_are_no_repeats() {
+    let line_in = |database: u8| {
+        let key = BASE64_STANDARD.encode(thermocline_structures::keys::stored(database, &Bytes::from("a")));
+        format!("{{\"keyBase64\":\"{key}\",\"value\":\"1\"}}\n")
+    };
+    for sorts in [false, true] {
+        let memory = Arc::new(Memory { sorts, ..Memory::default() });
+        let text = [line_in(0), list_lines(0..9), line_in(1), line_in(2)].concat();
+        assert_eq!(import(&text, &memory, "", false).await.unwrap(), 4);
+        assert!(memory.warnings.lock().unwrap().is_empty());
+
+        import(&(text + &line_in(2)), &memory, "", false).await.unwrap();
+        let warnings = memory.warnings.lock().unwrap().concat();
+        assert!(warnings.contains(r#""a" of database 2: at least 1 record "#), "{warnings}");
     }
 }

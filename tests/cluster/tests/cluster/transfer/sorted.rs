@@ -64,7 +64,8 @@ async fn a_large_pipe_is_sorted_into_several_shards_unless_a_watch_is_open() -> 
     check_acceptance(&cluster, true).await?;
     let path = write_input(&cluster)?;
     let imported = run(cluster.thermoctl(&["import"]).stdin(File::open(&path)?))?;
-    assert_eq!((imported.code, imported.stderr.as_str()), (Some(0), ""));
+    assert_eq!((imported.code, imported.stderr.lines().count()), (Some(0), 1), "{imported:?}");
+    assert!(imported.stderr.contains(r#"repeated keys, such as "00000": at least 70,000 records"#), "{imported:?}");
     assert!(cluster.settled_shards()?.len() > NODES.len());
 
     let client = cluster.client().await?;
