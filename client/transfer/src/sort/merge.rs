@@ -22,6 +22,8 @@ pub(crate) struct SortedBatch {
     pub pairs: Vec<(Bytes, Bytes)>,
     /// Also counts the records that these replace.
     pub records: u64,
+    /// The number of replaced records, and the first one's key.
+    pub replaced: Option<(u64, Vec<u8>)>,
 }
 
 pub(crate) struct Merge {
@@ -50,12 +52,14 @@ impl Merge {
         let (mut bytes, mut records) = (Vec::<u8>::with_capacity(max_bytes + max_bytes / 16), 0);
         // The start of each key, and the start and the end of its value.
         let mut offsets: Vec<(usize, usize, usize)> = Vec::new();
+        let mut replaced: Option<(u64, Vec<u8>)> = None;
         while let Some(mut top) = self.heap.peek_mut() {
             let Reverse((next_key, index)) = &mut *top;
             let cursor = &mut self.cursors[*index];
             let (key, value, end) = cursor.record();
             if let Some((start, ..)) = offsets.pop_if(|last| bytes[last.0..last.1] == *key) {
                 bytes.truncate(start);
+                replaced.get_or_insert_with(|| (0, key.to_vec())).0 += 1;
             } else if bytes.len() >= max_bytes || offsets.len() >= max_pairs {
                 break;
             }
@@ -74,7 +78,7 @@ impl Merge {
         }
         let bytes = Bytes::from(bytes);
         let pairs = offsets.into_iter().map(|(key, value, end)| (bytes.slice(key..value), bytes.slice(value..end)));
-        Ok(SortedBatch { pairs: pairs.collect(), records })
+        Ok(SortedBatch { pairs: pairs.collect(), records, replaced })
     }
 }
 

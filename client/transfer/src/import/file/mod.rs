@@ -5,6 +5,7 @@
 //! again, whatever became of them. A collection is one record, however many lines it has. A large input is `sorted` first.
 
 mod progress_file;
+mod repeats;
 mod segment;
 mod sorted;
 #[cfg(test)]
@@ -21,7 +22,12 @@ use std::{
 use bytes::Bytes;
 use thermocline_client::DisplayKey;
 
-use self::{progress_file::ProgressFile, segment::Segment, sorted::Sizes};
+use self::{
+    progress_file::ProgressFile,
+    repeats::{Repeats, SeenKeys},
+    segment::Segment,
+    sorted::Sizes,
+};
 use super::{
     pipeline::{Entry, Import, Source},
     records::{BatchSink, Content, SortedSink},
@@ -72,6 +78,8 @@ pub struct FileImport {
     unread: Option<Entry<Content>>,
     /// The number of records that had expired, and the first one's key. Only for a warning: the cluster's clock decides.
     expired: Option<(u64, Bytes)>,
+    seen: SeenKeys,
+    repeats: Repeats,
 }
 
 impl FileImport {
@@ -130,6 +138,8 @@ impl FileImport {
             last_read: acknowledged,
             unread: None,
             expired: None,
+            seen: SeenKeys::default(),
+            repeats: Repeats::default(),
         })
     }
 
@@ -167,6 +177,9 @@ impl FileImport {
         if let Some((records, first)) = &self.expired {
             let what = "records that have expired, and whose keys are deleted";
             import.tally.warn(&format!("{what}: {records}, first {}", DisplayKey(first)));
+        }
+        if let Some(warning) = self.repeats.warning() {
+            import.tally.warn(&warning);
         }
         if let Err(stop) = copied {
             self.save()?;
@@ -265,7 +278,13 @@ impl Source for FileImport {
     const IS_ORDERED: bool = true;
 
     async fn next_entry(&mut self) -> Result<Option<Entry<Content>>, Stop> {
-        if self.unread.is_some() { Ok(self.unread.take()) } else { self.read_entry() }
+        let entry = if self.unread.is_some() { self.unread.take() } else { self.read_entry()? };
+        if let Some(Entry { key, .. }) = &entry
+            && !self.seen.insert(key)
+        {
+            self.repeats.add(1, key);
+        }
+        Ok(entry)
     }
 
     fn acknowledge(&mut self, entries: u64, end: Mark) -> Result<(), Stop> {

@@ -42,6 +42,7 @@ struct Lane {
     /// Of the latest batch.
     last_key: Vec<u8>,
     records: u64,
+    replaced: Option<(u64, Vec<u8>)>,
 }
 
 impl FileImport {
@@ -122,6 +123,7 @@ impl FileImport {
             merge: sorted.merge(range),
             last_key: Vec::new(),
             records: 0,
+            replaced: None,
         });
         let (mut tasks, mut done, mut failure) = (JoinSet::new(), 0, None);
         for lane in waiting.by_ref().take(width) {
@@ -133,6 +135,9 @@ impl FileImport {
                 Ok(Some(lane)) => {
                     if let Some(segment) = self.segments.last_mut() {
                         segment.extend(&lane.start, &lane.last_key);
+                    }
+                    if let Some((records, example)) = &lane.replaced {
+                        self.repeats.add(*records, example);
                     }
                     done += lane.records;
                     self.import.tally.observer.merged(done, total);
@@ -160,10 +165,10 @@ impl FileImport {
 async fn write_next<S: SortedSink>(mut lane: Lane, sink: Arc<S>, sizes: Sizes) -> Result<Option<Lane>, Stop> {
     let read = move || (lane.merge.next_batch(sizes.batch_bytes, sizes.batch_records), lane);
     let (batch, lane) = spawn_blocking(read).await?;
-    let SortedBatch { pairs, records } = batch.map_err(Stop::Scratch)?;
+    let SortedBatch { pairs, records, replaced } = batch.map_err(Stop::Scratch)?;
     let Some(last_key) = pairs.last().map(|(key, _)| key.to_vec()) else { return Ok(None) };
     Box::pin(sink.write_sorted(pairs)).await.map_err(|error| Stop::Sorted(Box::new(error)))?;
-    Ok(Some(Lane { last_key, records, ..lane }))
+    Ok(Some(Lane { last_key, records, replaced, ..lane }))
 }
 
 /// Divides all keys into ranges whose shards and leaders take turns, and says how many to write at once.
