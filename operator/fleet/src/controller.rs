@@ -174,6 +174,7 @@ impl<H: Home> Controller<H> {
         self.memory.begin_anew_for(&objects);
         self.memory.has_begun |= crate::begin::has_begun(&objects, &statuses);
         if act {
+            Box::pin(self.events.warn_of_ignored_field(&objects)).await;
             self.migrations.end_what_comes_again(&mut objects, &self.memory).await?;
         }
         self.keep_ahead(&statuses, &objects);

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thermocline_crds::v1alpha1::{
-    DeletionPolicy, Spread, StorageClusterSpec, StoragePoolSpec, ValidatedCluster, ValidatedPolicy, ValidatedPool,
-    ValidatedReplication, ValidatedTier,
+    DeletionPolicy, Durability, Spread, StorageClusterSpec, StoragePoolSpec, ValidatedCluster, ValidatedPolicy,
+    ValidatedPool, ValidatedReplication, ValidatedTier,
 };
 use thermocline_crds::{Extensible, Kind, Object};
 use thermocline_node_config::{Listen, NodeConfig, RedisConfig, ShardsConfig};
@@ -346,6 +346,17 @@ pub fn refusals(objects: &[Object]) -> Vec<String> {
         ));
     }
     refused
+}
+
+/// The warning for a StorageCluster whose `spec.durability` is not the default. The field has no effect on any platform.
+#[doc(hidden)]
+#[must_use]
+pub fn durability_warning(object: &Object) -> Option<String> {
+    let Object::StorageCluster(cluster) = object else { return None };
+    let durability = cluster.spec.durability;
+    (durability != Durability::default()).then(|| {
+        format!("spec.durability: {durability:?} has no effect, because a cluster syncs every write on a majority of the shard's voters")
+    })
 }
 
 /// Fields that are legal and have no effect outside Kubernetes, to be told to whoever applies them.

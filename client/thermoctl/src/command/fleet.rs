@@ -170,6 +170,7 @@ pub(super) fn write_to(
     layout: &Layout,
     manifests: Manifests,
 ) -> Result<Vec<(String, Change)>, CommandError> {
+    warn_of_ignored_fields(context, &manifests);
     for remark in manifests.objects.iter().flat_map(desired::ignored) {
         context.printer.remark(&remark);
     }
@@ -185,6 +186,15 @@ pub(super) fn write_to(
     let others = auxiliary::write(layout, &manifests)?;
     let changes = store.apply(manifests.objects).map_err(failed())?;
     Ok(names.into_iter().zip(changes).chain(others).collect())
+}
+
+/// Warns about fields that have no effect on any platform.
+pub(super) fn warn_of_ignored_fields(context: &Context, manifests: &Manifests) {
+    for object in &manifests.objects {
+        if let Some(warning) = desired::durability_warning(object) {
+            context.printer.warn(&format!("warning: {}/{}: {warning}", object.kind(), object.name()));
+        }
+    }
 }
 
 /// Without a supervisor nothing follows the objects.

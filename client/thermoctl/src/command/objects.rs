@@ -33,6 +33,7 @@ pub(super) fn validate(context: &Context, arguments: &ManifestArguments) -> Ende
         });
     }
     context.printer.print(&names, |names| names.iter().map(|name| format!("{name} is valid\n")).collect())?;
+    fleet::warn_of_ignored_fields(context, &manifests);
     if !open.is_empty() {
         let open = violations_text(&open);
         context.printer.warn(&format!("these manifests depend on objects that they do not contain:\n{open}"));

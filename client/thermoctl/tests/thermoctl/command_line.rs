@@ -427,6 +427,23 @@ async fn manifests_are_validated_without_a_cluster() {
 }
 
 #[tokio::test]
+async fn an_ignored_durability_is_accepted_with_a_warning() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("endpoints.yaml"), "").unwrap();
+    std::fs::create_dir(directory.path().join("objects")).unwrap();
+    let home = directory.path().to_str().unwrap();
+    let cluster = "{apiVersion: thermocline.dev/v1alpha1, kind: StorageCluster, metadata: {name: demo}, spec: {version: 0.1.0, durability: Wal}}";
+    for command in ["validate", "apply"] {
+        for (durability, warnings) in [("Wal", 0), ("Sync", 1), ("Buffered", 1)] {
+            let manifest = cluster.replace("Wal", durability);
+            let ran = run(THERMOCTL.as_ref(), &["--home", home, command, "-f", "-", "-o", "json"], &manifest).await;
+            let warning = format!("warning: StorageCluster/demo: spec.durability: {durability} has no effect");
+            assert_eq!((ran.code, ran.stderr.matches(&warning).count()), (0, warnings), "{command}: {ran:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn every_example_is_valid_alone_and_what_it_needs_besides_is_told() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples");
     let mut judged = 0;

@@ -84,6 +84,23 @@ fn remembered(uid: &str, id: u64) -> Memory {
 }
 
 #[tokio::test]
+async fn an_ignored_durability_gives_one_warning_for_each_change() {
+    let mut scene = Scene::new(Memory::default()).await;
+    for (durability, expected) in [("Wal", 0), ("Sync", 1), ("Sync", 0), ("Buffered", 1), ("Wal", 0), ("Buffered", 1)] {
+        let field = format!("durability: {durability}");
+        scene.home.0.lock().apply(&CLUSTER.replace("0.1.0", &format!("0.1.0, {field}")), "c");
+        scene.controller.round().await.unwrap();
+        let mut events = std::mem::take(&mut scene.home.0.lock().events);
+        events.retain(|event| event.reason == "FieldIgnored");
+        assert_eq!(events.len(), expected, "{field}: {events:?}");
+        for event in events {
+            assert_eq!((event.event_type, event.name.as_str()), (crate::event::EventType::Warning, "demo"));
+            assert!(event.message.contains(&field), "{event:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn what_was_published_and_somebody_removed_is_published_again() {
     let mut scene = Scene::new(Memory::default()).await;
     scene.until("it is published", |scene| !scene.home.0.lock().published.is_empty()).await;
