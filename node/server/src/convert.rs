@@ -65,6 +65,7 @@ pub fn load(load: &Load) -> v1::DeviceLoad {
         memory_bytes: load.memory_bytes,
         memory_limit_bytes: load.memory_limit_bytes,
         io_percent: load.io_ratio * 100.0,
+        ..v1::DeviceLoad::default()
     }
 }
 

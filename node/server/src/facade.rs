@@ -198,7 +198,10 @@ impl Facade {
             range_start: self.range.start().to_vec().into(),
             range_end: self.range.end().to_vec().into(),
             tiers_generation: self.tiers_generation.load(Ordering::Relaxed),
-            load: Some(convert::load(&self.load.borrow())),
+            load: Some(v1::DeviceLoad {
+                network_bytes_per_second: self.metrics.resources.network_bytes_per_second.load(Ordering::Relaxed),
+                ..convert::load(&self.load.borrow())
+            }),
             ..self.engine_status(storage)
         }
     }

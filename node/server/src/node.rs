@@ -14,7 +14,7 @@ mod serve;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::OptionFuture;
@@ -23,7 +23,7 @@ use thermocline_cluster::{Book, Cluster, ClusterError, ClusterSettings, NodeEntr
 use thermocline_engine::log::StorageFailure;
 use thermocline_engine::{Engine, Environment, OpenError, Tuning, is_in_use};
 use thermocline_maintenance::disks::DiskWatch;
-use thermocline_system::{LoadSampler, Roots, SaturationSampler};
+use thermocline_system::{LoadSampler, NetworkSampler, Roots, SaturationSampler};
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -343,10 +343,12 @@ async fn ended(servers: &mut JoinSet<Result<(), NodeError>>) -> NodeError {
 }
 
 async fn sample_saturation(sampler: Arc<Mutex<SaturationSampler>>, metrics: Arc<NodeMetrics>, stop: CancellationToken) {
+    let mut network = NetworkSampler::new(&Roots::default());
     let mut last = Instant::now();
     while stop.run_until_cancelled(tokio::time::sleep(SATURATION_INTERVAL)).await.is_some() {
         let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed();
         metrics.resources.io_saturation.set(sampler.lock().sample(elapsed));
+        metrics.resources.network_bytes_per_second.store(network.sample(elapsed), Ordering::Relaxed);
     }
 }
 

@@ -10,6 +10,7 @@ mod device;
 mod disk_statistics;
 mod load;
 pub mod memory;
+mod network;
 mod pressure;
 mod process;
 mod queueing;
@@ -21,6 +22,8 @@ pub use device::{DeviceNumber, FileSystemSpace, device_of, space_of};
 pub use disk_statistics::busy_milliseconds;
 pub use load::{Load, LoadSampler, Roots, enforced_limit};
 pub use memory::gate::GatedAllocator;
+#[doc(hidden)]
+pub use network::NetworkSampler;
 pub use pressure::io_stalled_microseconds;
 pub use process::{machine_memory_bytes, resident_bytes, used_cpu_ticks};
 pub use saturation::SaturationSampler;

@@ -1,5 +1,7 @@
 //! Metrics of the node's connections and of its devices' saturation.
 
+use std::sync::atomic::AtomicU64;
+
 use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 use thermocline_changes::{ArchiveMetrics, WatchMetrics};
 use thermocline_maintenance::expiry::ExpiryMetrics;
@@ -16,6 +18,8 @@ use super::{
 pub(crate) struct ResourceMetrics {
     /// The latest sample, from 0 to 1.
     pub(crate) io_saturation: Gauge,
+    /// The latest sample, for the status.
+    pub(crate) network_bytes_per_second: AtomicU64,
     pub(crate) security: SecurityMetrics,
     pub(crate) redis: RedisMetrics,
     pub(crate) watch: WatchMetrics,
@@ -50,6 +54,7 @@ impl ResourceMetrics {
         let (expiry, scrub) = super::maintenance::register(registry)?;
         Ok(Self {
             io_saturation: registered(registry, Gauge::with_opts(options(&IO_SATURATION))?)?,
+            network_bytes_per_second: AtomicU64::new(0),
             security: SecurityMetrics::new(registry)?,
             redis: RedisMetrics::new()?,
             watch,

@@ -10,6 +10,7 @@ use thermocline_proto::v1::DeviceLoad;
 pub struct LoadAverage {
     cpu_percent: f64,
     io_percent: f64,
+    network_bytes_per_second: f64,
 }
 
 impl LoadAverage {
@@ -19,7 +20,11 @@ impl LoadAverage {
     /// Begins with what a node told first.
     #[must_use]
     pub const fn beginning(load: &DeviceLoad) -> Self {
-        Self { cpu_percent: load.cpu_percent, io_percent: load.io_percent }
+        Self {
+            cpu_percent: load.cpu_percent,
+            io_percent: load.io_percent,
+            network_bytes_per_second: load.network_bytes_per_second as f64,
+        }
     }
 
     /// Takes in what it told `since` later.
@@ -30,6 +35,7 @@ impl LoadAverage {
         Self {
             cpu_percent: average(self.cpu_percent, load.cpu_percent),
             io_percent: average(self.io_percent, load.io_percent),
+            network_bytes_per_second: average(self.network_bytes_per_second, load.network_bytes_per_second as f64),
         }
     }
 
@@ -37,6 +43,7 @@ impl LoadAverage {
     pub const fn tell(self, load: &mut DeviceLoad) {
         load.cpu_percent = self.cpu_percent;
         load.io_percent = self.io_percent;
+        load.network_bytes_per_second = self.network_bytes_per_second as u64;
     }
 }
 
@@ -56,6 +63,13 @@ mod tests {
         average.tell(&mut told);
         assert!((told.cpu_percent - told.io_percent).abs() < 1e-9);
         told.cpu_percent
+    }
+
+    #[test]
+    fn network_use_is_averaged() {
+        let mut busy = DeviceLoad { network_bytes_per_second: 1000, ..DeviceLoad::default() };
+        LoadAverage::beginning(&load(0.0)).and(&busy, LoadAverage::OVER).tell(&mut busy);
+        assert_eq!(busy.network_bytes_per_second, 632);
     }
 
     #[test]

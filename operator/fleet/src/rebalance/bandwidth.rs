@@ -30,9 +30,14 @@ impl NodeBandwidths {
     }
 
     /// Replaces the assumed bandwidth of the nodes that were measured.
+    ///
+    /// A measured transfer has already competed with the node's other traffic. That traffic therefore counts only as far as it
+    /// leaves less of the assumed bandwidth than the transfer reached.
     pub(crate) fn apply(&self, nodes: &mut [Node]) {
         for node in nodes {
             if let Some(measured) = self.0.get(&node.id) {
+                let headroom = node.load.bandwidth.saturating_sub(*measured);
+                node.load.network_used = node.load.network_used.saturating_sub(headroom);
                 node.load.bandwidth = *measured;
             }
         }
@@ -54,6 +59,18 @@ mod tests {
         let mut nodes = fleet_parts(&desired(3), &named(three_nodes(held(1))), &Moves::default(), NOW).nodes;
         NodeBandwidths::of(links).apply(&mut nodes);
         nodes.iter().map(|node| node.load.bandwidth).collect()
+    }
+
+    #[test]
+    fn network_use_is_not_subtracted_twice_from_a_measured_bandwidth() {
+        let mut nodes = fleet_parts(&desired(3), &named(three_nodes(held(1))), &Moves::default(), NOW).nodes;
+        for (node, used) in nodes.iter_mut().zip([500, DEFAULT_BANDWIDTH - 40, 500]) {
+            node.load.network_used = used;
+        }
+        let link = v1::PeerBandwidth { node: 2, bytes_per_second: 100, lower_bound: false };
+        NodeBandwidths::of([(1, link)]).apply(&mut nodes);
+        let left: Vec<u64> = nodes.iter().map(|node| node.load.bandwidth - node.load.network_used).collect();
+        assert_eq!(left, [100, 40, DEFAULT_BANDWIDTH - 500]);
     }
 
     #[test]

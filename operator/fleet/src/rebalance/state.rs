@@ -323,7 +323,7 @@ fn node(pool: &str, heard: &Heard, known: &Known, now: Moment) -> Node {
             memory_used: load.memory_bytes,
             io_busy: finite(load.io_percent / 100.0).min(1.0),
             bandwidth: DEFAULT_BANDWIDTH,
-            network_used: 0,
+            network_used: load.network_bytes_per_second,
         },
         signals: HealthSignals {
             // The home counts them.

@@ -42,6 +42,19 @@ fn how_busy_devices_are_and_how_slow_and_young_a_node_is_reach_the_planner() {
 }
 
 #[test]
+fn network_use_reaches_the_planner_and_starts_no_move_in_a_healthy_cluster() {
+    for used in [0, 1 << 20, DEFAULT_BANDWIDTH, u64::MAX] {
+        for busy in 0..3 {
+            let mut nodes = three_nodes(held(2047));
+            nodes[busy].status.load.get_or_insert_default().network_bytes_per_second = used;
+            let known = named(nodes);
+            assert_eq!(fleet_parts(&desired(3), &known, &Moves::default(), NOW).nodes[busy].load.network_used, used);
+            assert_eq!(planned(&known), [], "node {busy} uses {used}");
+        }
+    }
+}
+
+#[test]
 fn a_shard_with_one_replica_grows_to_what_its_pool_declares() {
     let known =
         named(vec![heard(1, 0, vec![shard(1, 10, true, &[(10, 1, false)])]), heard(2, 1, vec![]), heard(3, 1, vec![])]);

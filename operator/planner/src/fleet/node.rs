@@ -92,7 +92,7 @@ pub struct NodeLoad {
     pub io_busy: f64,
     /// Bytes a second that its network carries.
     pub bandwidth: u64,
-    /// Bytes a second that it sends and receives.
+    /// The part of `bandwidth` that is in use. It affects only the forecast duration of a move.
     pub network_used: u64,
 }
 

@@ -171,6 +171,19 @@ fn a_move_is_forecast_at_the_bandwidth_of_the_leader_or_the_target_if_that_is_un
 }
 
 #[test]
+fn network_use_lengthens_the_forecast_of_a_repair_and_does_not_block_it() {
+    let seconds = |left: u64| {
+        let mut parts = fleet((1..=4).map(node).collect(), vec![shard(1, &[1, 2, 3])]);
+        parts.nodes[1].availability = LOST;
+        parts.nodes[3].load.network_used = parts.nodes[3].load.bandwidth - left;
+        let plan = planned(parts, &unbalanced());
+        assert!(matches!(changes(&plan)[..], [Change::MoveReplica { from: NodeId(2), to: NodeId(4), .. }]));
+        plan.proposals[0].forecast.duration.as_secs()
+    };
+    assert_eq!([32 << 20, 8 << 20, 0].map(seconds), [2 + 32, 2 + 128, 2 + 1024]);
+}
+
+#[test]
 fn a_hot_shard_gets_a_read_replica_and_loses_it_when_it_has_cooled() {
     let mut parts = fleet(vec![node(1), node(2), node(3), node(4)], (1..=4).map(|id| shard(id, &[1, 2, 3])).collect());
     parts.shards[0].load = ShardLoad { reads: 2_000.0, cpu: 2.0, hot_keys: 100, ..ShardLoad::default() };

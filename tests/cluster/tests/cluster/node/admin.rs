@@ -45,6 +45,19 @@ fn policy(generation: u64) -> v1::Policy {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_reports_network_use() {
+    let node = Node::start(&[]);
+    let mut admin = node.admin().await;
+    // These calls are the traffic.
+    eventually("the status reports traffic", async || {
+        let status = statuses(&mut admin, 0, true).await.message().await.unwrap().unwrap();
+        (status.load.unwrap().network_bytes_per_second > 0).then_some(())
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_stream_begins_at_once_tells_changes_and_can_be_asked_once() {
     let node = Node::start(&["--range-start", "a"]);
