@@ -6,6 +6,7 @@ mod archive;
 mod authority;
 mod balance;
 mod batch_get;
+mod chain;
 mod clocks;
 mod contents;
 mod counts;
