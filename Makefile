@@ -89,6 +89,9 @@ test-leases: bootstrap ### Linearizability with leader leases under faults and c
 test-valkey: bootstrap ### Compare Redis replies with Valkey's, and import from it (VALKEY_SEEDS=100)
 	@VALKEY_SEEDS=$${VALKEY_SEEDS:-100} scripts/test -E '$(call cluster_tests,structures)' $(ARGS)
 
+test-chain: bootstrap ### The chain example under leader kills, with generated blocks or those of a file (FILE=blocks.csv.xz)
+	@$(if $(FILE),CHAIN_FILE="$$(realpath -- "$(FILE)")" scripts/test --suite manual --no-capture,scripts/test) -E '$(call cluster_tests,chain)'
+
 test-mobile: bootstrap ### Seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SCRIPTS=10000)
 	@MOBILE_SCRIPTS=$${MOBILE_SCRIPTS:-10000} scripts/test --lib -E 'package(thermocline-mobile)' $(ARGS)
 
@@ -253,6 +256,11 @@ bench-size: ## Import, backup, count, repair and restore of 10M and 100M records
 	@scripts/bootstrap
 	@$(OPTIMIZED)
 	@$(TARGET)/release/thermocline-benches size $(ARGS)
+
+bench-chain: ### The five loads of the chain example, in the release profile
+	@scripts/bootstrap
+	@$(OPTIMIZED)
+	@$(TARGET)/release/thermocline-benches chain $(ARGS)
 
 bench-edge: bootstrap ### Latency of a hot-key load from 100 ms away, with and without an edge, in the release profile
 	@$(OPTIMIZED)

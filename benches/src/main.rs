@@ -7,6 +7,7 @@
 
 mod baseline;
 mod batches;
+mod chain;
 mod closed_loop;
 mod cluster;
 mod cold_device;
@@ -81,6 +82,8 @@ enum What {
     Consensus(consensus::Settings),
     /// Import, backup, count, repair and restore of many small records on three nodes.
     Size(size::Settings),
+    /// The loads of examples/chain, once each: transfers, archiving, item lookups, state reads and block scans.
+    Chain,
     /// A long load on a cluster, which fails on a wrong reply, or if memory, file descriptors or latency grow.
     Stress(stress::Settings),
     /// Tiering on emulated devices, against RocksDB on the fast device, on the slow one, and on both with `db_paths`.
@@ -131,6 +134,7 @@ fn main() -> anyhow::Result<()> {
     // The report is printed even if requests have failed.
     let outcome = match &what {
         What::Peers(settings) => peers::run(&bench, &mut report, settings),
+        What::Chain => chain::run(&bench, &mut report),
         What::Size(settings) => size::run(&bench, &mut report, settings),
         _ => Ok(()),
     };

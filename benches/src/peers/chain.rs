@@ -1,10 +1,11 @@
 //! A blockchain's storage accesses, as CSV whose first columns are `block,op,key`.
 
 use std::collections::HashSet;
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
+use thermocline_chain::trace::{Access, Reader};
 
 use crate::tiers::trace::decode;
 
@@ -24,37 +25,19 @@ pub fn read(path: &Path, count: usize, records: u64) -> anyhow::Result<Vec<Block
 }
 
 fn parse(input: impl Read, count: usize, records: u64) -> anyhow::Result<Vec<Block>> {
-    let mut lines = BufReader::new(input).lines();
-    let header = lines.next().transpose()?.unwrap_or_default();
-    ensure!(header.split(',').take(3).eq(["block", "op", "key"]), "the header must start with block,op,key");
-    let (mut blocks, mut current, mut seen) = (Vec::<Block>::new(), None, HashSet::new());
-    for (index, line) in lines.enumerate() {
-        let (number, is_write, key) = parse_access(&line?).with_context(|| format!("line {}", index + 2))?;
-        if current.replace(number) != Some(number) {
-            if blocks.len() == count {
-                break;
-            }
-            blocks.push(Block { reads: Vec::new(), writes: vec![HEAD] });
-            seen.clear();
-        }
-        if let Some(block) = blocks.last_mut() {
-            let record = key % records;
+    let (mut reader, mut blocks) = (Reader::new(input)?, Vec::new());
+    while blocks.len() < count {
+        let Some(accesses) = reader.next_block()? else { break };
+        let (mut block, mut seen) = (Block { reads: Vec::new(), writes: vec![HEAD] }, HashSet::new());
+        for Access { key, is_write, .. } in accesses {
+            let record = key.parse::<u64>().with_context(|| format!("the key {key:?} is not a number"))? % records;
             block.reads.extend(seen.insert(record).then_some(record));
             block.writes.extend(is_write.then_some(record));
         }
+        blocks.push(block);
     }
     ensure!(blocks.len() == count, "it has {} of the {count} blocks that --seconds and --rounds need", blocks.len());
     Ok(blocks)
-}
-
-/// The block's number, whether the access is a write, and its key.
-fn parse_access(line: &str) -> anyhow::Result<(u64, bool, u64)> {
-    let mut fields = line.split(',');
-    let (Some(block), Some(op @ ("get" | "put")), Some(key)) = (fields.next(), fields.next(), fields.next()) else {
-        bail!("expected a block, get or put, and a key");
-    };
-    let number = |field: &str| field.parse::<u64>().with_context(|| format!("{field:?} is not a number"));
-    Ok((number(block)?, op == "put", number(key)?))
 }
 
 #[cfg(test)]
