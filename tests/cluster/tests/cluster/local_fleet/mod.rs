@@ -9,6 +9,7 @@ mod default_cluster;
 mod discovery;
 mod effects;
 mod gates;
+mod heat;
 mod migrations;
 mod objects;
 mod quickstart;
