@@ -7,15 +7,29 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use thermocline_client::DisplayKey;
-use thermocline_proto::v1::{HeatRequest, KeyHeat, RangeHeat};
+use thermocline_proto::{
+    FIRST_OWN_KEY,
+    v1::{HeatRequest, HeatResponse, KeyHeat, RangeHeat},
+};
 
 use super::Ended;
 use crate::{
+    CommandError,
     answers::{Answers, Coverage},
     args::HeatArguments,
-    context::Context,
+    context::{Context, Nodes},
     output::{TextField, TextOrBase64, bound, bytes},
 };
+
+/// The most keys and ranges that a node returns.
+const MAX_KEYS: u32 = 1000;
+const MAX_RANGES: u32 = 4096;
+/// Requested in addition, to replace the ranges of internal keys.
+const SPARE_RANGES: u32 = 256;
+/// With these widths, the tables fit in 120 columns.
+const KEY_WIDTH: usize = 60;
+const BOUND_WIDTH: usize = 20;
+const KEY_HEADER: [&str; 6] = ["KEY", "READS/DAY", "WRITES/DAY", "LAST READ", "TIER", "NODE"];
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -51,6 +65,8 @@ pub(super) struct KeyView {
 pub(super) struct RangeView {
     start: TextField,
     end: TextField,
+    #[serde(skip)]
+    clipped: String,
     #[serde(skip)]
     shown: String,
     pub(super) reads_per_day: f64,
@@ -88,8 +104,10 @@ impl KeyView {
 impl RangeView {
     /// As its node measures it: together, whatever the shards.
     pub(super) fn of(heat: RangeHeat, node: &str) -> Self {
+        let (start, end) = (bound(&heat.start, "(first key)"), bound(&heat.end, "(last key)"));
         Self {
-            shown: format!("{} to {}", bound(&heat.start, "(first key)"), bound(&heat.end, "(last key)")),
+            shown: format!("{start} to {end}"),
+            clipped: format!("{} to {}", clip(&start, BOUND_WIDTH), clip(&end, BOUND_WIDTH)),
             start: TextField::of(&heat.start),
             end: TextField::of(&heat.end),
             reads_per_day: heat.reads_per_day,
@@ -108,24 +126,45 @@ impl RangeView {
     }
 }
 
+impl HeatView {
+    fn of(Answers { told, coverage }: Answers<HeatResponse>, keys: u32, ranges: u32) -> Self {
+        let mut view = Self { keys: Vec::new(), ranges: Vec::new(), tracked_bytes: 0, coverage };
+        for (node, heat) in told {
+            view.tracked_bytes += heat.tracked_bytes;
+            view.keys.extend(heat.keys.into_iter().map(|key| KeyView::of(key, &node.name)));
+            view.ranges.extend(heat.ranges.into_iter().map(|range| RangeView::of(range, &node.name)));
+        }
+        view.keys.sort_by(|left, right| right.reads_per_day.total_cmp(&left.reads_per_day));
+        each_once(&mut view.keys, |key| &key.shown);
+        view.keys.truncate(keys as usize);
+        view.ranges.sort_by(|left, right| right.reads_per_day.total_cmp(&left.reads_per_day));
+        view.ranges.truncate(ranges as usize);
+        view
+    }
+}
+
 pub(super) async fn run(context: &Context, arguments: &HeatArguments) -> Ended {
     let nodes = context.nodes().await?;
-    let request = HeatRequest { top_keys: arguments.keys, ranges: arguments.ranges };
-    let Answers { told, coverage } =
-        nodes.call("heat", move |mut admin| async move { admin.heat(request).await }).await?;
-    let mut view = HeatView { keys: Vec::new(), ranges: Vec::new(), tracked_bytes: 0, coverage };
-    for (node, heat) in told {
-        view.tracked_bytes += heat.tracked_bytes;
-        view.keys.extend(heat.keys.into_iter().map(|key| KeyView::of(key, &node.name)));
-        view.ranges.extend(heat.ranges.into_iter().map(|range| RangeView::of(range, &node.name)));
-    }
-    view.keys.sort_by(|left, right| right.reads_per_day.total_cmp(&left.reads_per_day));
-    each_once(&mut view.keys, |key| &key.shown);
-    view.keys.truncate(arguments.keys as usize);
-    view.ranges.sort_by(|left, right| right.reads_per_day.total_cmp(&left.reads_per_day));
-    view.ranges.truncate(arguments.ranges as usize);
+    let view = HeatView::of(read(&nodes, arguments.ranges).await?, arguments.keys, arguments.ranges);
     context.printer.print(&view, |view| tables(context, view))?;
     Ok(view.coverage.conclude(&context.printer))
+}
+
+/// Each node's heat of user keys.
+async fn read(nodes: &Nodes, ranges: u32) -> Result<Answers<HeatResponse>, CommandError> {
+    let request = HeatRequest { top_keys: MAX_KEYS, ranges: (ranges + SPARE_RANGES).min(MAX_RANGES) };
+    let mut answers = nodes.call("heat", move |mut admin| async move { admin.heat(request).await }).await?;
+    // A standalone node has no id, and reserves no keys.
+    if nodes.all.iter().any(|node| node.id != 0) {
+        answers.told.iter_mut().for_each(|(_, heat)| hide_internal_keys(heat));
+    }
+    Ok(answers)
+}
+
+fn hide_internal_keys(heat: &mut HeatResponse) {
+    heat.keys.retain(|key| !key.key.starts_with(FIRST_OWN_KEY));
+    heat.ranges.retain(|range| !range.start.starts_with(FIRST_OWN_KEY));
+    heat.ranges.iter_mut().filter(|range| range.end.starts_with(FIRST_OWN_KEY)).for_each(|range| range.end.clear());
 }
 
 /// Keeps the first row of each name.
@@ -134,31 +173,52 @@ fn each_once<T>(rows: &mut Vec<T>, name: impl Fn(&T) -> &String) {
     rows.retain(|row| known.insert(name(row).clone()));
 }
 
+/// Shortens a key to `width` characters. It keeps both ends, because keys often share a long prefix.
+fn clip(text: &str, width: usize) -> String {
+    let length = text.chars().count();
+    if length <= width {
+        return text.to_owned();
+    }
+    let tail = text.chars().skip(length - (width - 1) / 2);
+    text.chars().take(width / 2).chain(['…']).chain(tail).collect()
+}
+
+fn key_row(key: &KeyView, width: usize) -> Vec<String> {
+    vec![
+        clip(&key.shown, width),
+        format!("{:.0}", key.reads_per_day),
+        format!("{:.0}", key.writes_per_day),
+        ago(key.last_read_millis_ago),
+        key.tier.clone(),
+        key.node.clone(),
+    ]
+}
+
+/// The size of a range, and the tier that holds most of it.
+fn held(tiers: &[TierBytesView]) -> String {
+    let total: u64 = tiers.iter().map(|tier| tier.bytes).sum();
+    match tiers.iter().max_by_key(|tier| tier.bytes) {
+        Some(most) if total > 0 => {
+            format!("{}, {:.0} % {}", bytes(total), 100.0 * most.bytes as f64 / total as f64, most.tier)
+        }
+        _ => bytes(0),
+    }
+}
+
 fn tables(context: &Context, view: &HeatView) -> String {
-    let keys = view.keys.iter().map(|key| {
-        vec![
-            key.shown.clone(),
-            format!("{:.0}", key.reads_per_day),
-            format!("{:.0}", key.writes_per_day),
-            ago(key.last_read_millis_ago),
-            key.tier.clone(),
-            key.node.clone(),
-        ]
-    });
+    let keys = view.keys.iter().map(|key| key_row(key, KEY_WIDTH));
     let ranges = view.ranges.iter().map(|range| {
-        let held: Vec<String> = range.bytes.iter().map(|held| format!("{} {}", held.tier, bytes(held.bytes))).collect();
         vec![
-            range.shown.clone(),
+            range.clipped.clone(),
             format!("{:.0}", range.reads_per_day),
             format!("{:.0}", range.writes_per_day),
             range.pattern.clone(),
             range.class.clone(),
-            held.join(", "),
+            held(&range.bytes),
             range.node.clone(),
         ]
     });
-    let key_table =
-        context.printer.table(&["KEY", "READS/DAY", "WRITES/DAY", "LAST READ", "TIER", "NODE"], keys.collect());
+    let key_table = context.printer.table(&KEY_HEADER, keys.collect());
     let range_table = context
         .printer
         .table(&["RANGE", "READS/DAY", "WRITES/DAY", "PATTERN", "CLASS", "HELD", "NODE"], ranges.collect());
