@@ -152,7 +152,7 @@ pub(super) async fn run(context: &Context, arguments: &HeatArguments) -> Ended {
 
 /// Each node's heat of user keys.
 async fn read(nodes: &Nodes, ranges: u32) -> Result<Answers<HeatResponse>, CommandError> {
-    let request = HeatRequest { top_keys: MAX_KEYS, ranges: (ranges + SPARE_RANGES).min(MAX_RANGES) };
+    let request = HeatRequest { top_keys: MAX_KEYS, ranges: (ranges + SPARE_RANGES).min(MAX_RANGES), window_ms: 0 };
     let mut answers = nodes.call("heat", move |mut admin| async move { admin.heat(request).await }).await?;
     // A standalone node has no id, and reserves no keys.
     if nodes.all.iter().any(|node| node.id != 0) {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::Engine;
 use crate::error::Result;
+use crate::heat::{AccessEvent, HeatWindow};
 use crate::range::KeyRange;
 use crate::storage::probe::Probe;
 use crate::value::Record;
@@ -17,6 +18,18 @@ impl Engine {
     #[must_use]
     pub fn tier_count(&self) -> usize {
         self.components.storage.database.tier_count()
+    }
+
+    /// Starts to collect sampled accesses. Returns `None` if too many windows are open.
+    #[must_use]
+    pub fn open_heat_window(&self) -> Option<HeatWindow> {
+        self.components.placer.heat.open_window()
+    }
+
+    /// A bounded sample of the accesses since the window opened.
+    #[must_use]
+    pub fn close_heat_window(&self, window: HeatWindow) -> Vec<AccessEvent> {
+        self.components.placer.heat.close_window(window)
     }
 
     /// As [`get`](Self::get), using only the devices of the `reach` fastest tiers. Only a complete read is counted and adds heat.

@@ -30,6 +30,7 @@ mod sample_weights;
 mod successors;
 mod tracker;
 mod usefulness;
+mod window;
 
 pub use admitted::{AdmittedKeys, KeyHeat};
 #[doc(hidden)]
@@ -49,6 +50,8 @@ pub use successors::Successors;
 pub(crate) use tracker::{Heat, ScanHeat};
 pub(crate) use usefulness::Usefulness;
 pub use usefulness::{LEAST_USEFUL_SHARE, PrefetchStatistics};
+#[doc(hidden)]
+pub use window::HeatWindow;
 
 pub use crate::compat::sketch::FrequencySketch;
 pub use crate::compat::tracker::HeatTracker;

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
+use super::window::{HeatWindow, Windows};
 use super::{AccessEvent, AccessKind, BYTES_PER_FAST_KEY, HeatConfig, HeatDigest, HeatRecorder, Rates, ServedBy};
 use crate::environment::Environment;
 use crate::error::Result;
@@ -47,6 +48,7 @@ pub(crate) struct Heat {
     has_new_digest: AtomicBool,
     recorder: HeatRecorder,
     rates: Mutex<Rates>,
+    windows: Windows,
     config: HeatConfig,
     file: PathBuf,
     environment: Environment,
@@ -89,6 +91,7 @@ impl Heat {
             has_new_digest: AtomicBool::new(false),
             recorder: HeatRecorder::new(config.sample_every, ring, environment.seed),
             rates: Mutex::new(rates),
+            windows: Windows::default(),
             config,
             file,
             environment: environment.clone(),
@@ -150,9 +153,20 @@ impl Heat {
         let (mut rates, mut events) = (self.rates.lock(), Vec::new());
         self.recorder.drain(&mut events);
         if !events.is_empty() {
+            self.windows.offer(&events);
             let now = self.environment.clock.monotonic();
             rates.absorb(&events, now, |event, is_tracked| (!is_tracked && self.admits(event)).then_some(1));
         }
+    }
+
+    pub(crate) fn open_window(&self) -> Option<HeatWindow> {
+        self.absorb();
+        self.windows.open(self.environment.seed)
+    }
+
+    pub(crate) fn close_window(&self, window: HeatWindow) -> Vec<AccessEvent> {
+        self.absorb();
+        window.into_events()
     }
 
     /// Runs `ask` on the rates, pending samples included.

@@ -170,6 +170,7 @@ impl Keyed for thermocline_proto::authority::v1::query::Kind {
 impl Caller {
     pub(crate) fn redact_heat(&self, heat: &mut v1::HeatResponse) {
         heat.keys.retain(|one| self.may_read(&one.key));
+        heat.samples.retain(|sample| self.may_read(&sample.key));
         heat.ranges.retain(|range| self.may_see(range));
     }
 

@@ -124,7 +124,7 @@ async fn watch_heat(mut admin: AdminClient, node: usize, interval: Duration, new
     let mut tick = tokio::time::interval(interval.max(Duration::from_millis(500)) * 2);
     loop {
         tick.tick().await;
-        let request = HeatRequest { top_keys: 1, ranges: HEAT_RANGES };
+        let request = HeatRequest { top_keys: 1, ranges: HEAT_RANGES, window_ms: 0 };
         // A node that does not answer is shown as silent by its status.
         if let Ok(heat) = admin.heat(request).await {
             let update = Update::Heat(heat.into_inner().ranges);

@@ -65,6 +65,7 @@ impl Question {
             keys: report.keys.iter().take(self.keys as usize).map(|(heat, tier)| key(heat, tier)).collect(),
             ranges: ranges.collect(),
             tracked_bytes: report.tracked_bytes,
+            ..v1::HeatResponse::default()
         })
     }
 }
@@ -158,7 +159,7 @@ mod tests {
 
     #[test]
     fn zero_asks_for_the_default_and_too_much_is_refused() {
-        let of = |top_keys, ranges| Question::parse(&v1::HeatRequest { top_keys, ranges });
+        let of = |top_keys, ranges| Question::parse(&v1::HeatRequest { top_keys, ranges, window_ms: 0 });
         assert_eq!(of(0, 0), Ok(Question { keys: 20, ranges: 64 }));
         assert_eq!(of(1000, 4096), Ok(Question { keys: 1000, ranges: 4096 }));
         assert!(of(1001, 0).is_err() && of(0, 4097).is_err());

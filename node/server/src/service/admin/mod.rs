@@ -3,6 +3,7 @@
 mod capacity;
 mod checkpoint;
 mod heat;
+mod heat_window;
 mod moves;
 mod policy;
 mod statistics;
@@ -97,6 +98,9 @@ impl Admin for AdminService {
     }
 
     async fn heat(&self, request: Request<v1::HeatRequest>) -> Answer<v1::HeatResponse> {
+        if request.get_ref().window_ms > 0 {
+            return self.sample_heat(request).await;
+        }
         let deadline = deadline::of(request.metadata());
         let question = heat::Question::parse(request.get_ref())?;
         let policy = self.facade.policy.lock().clone();

@@ -117,7 +117,7 @@ async fn heat_tells_the_hottest_keys_and_ranges_with_pattern_class_and_size() {
         let key = if i % 2 == 0 { "key/042".to_owned() } else { format!("key/{:03}", i * 7919 % 200) };
         assert!(value(&mut kv, &key).await.is_some());
     }
-    let heat = admin.heat(v1::HeatRequest { top_keys: 5, ranges: 10 }).await.unwrap().into_inner();
+    let heat = admin.heat(v1::HeatRequest { top_keys: 5, ranges: 10, window_ms: 0 }).await.unwrap().into_inner();
     assert!(heat.keys.len() <= 5 && heat.tracked_bytes > 0);
     let hottest = heat.keys.first().expect("a key read 2000 times is tracked");
     assert_eq!((hottest.key.as_ref(), hottest.tier.as_str()), (&b"key/042"[..], "hot"));
@@ -131,9 +131,11 @@ async fn heat_tells_the_hottest_keys_and_ranges_with_pattern_class_and_size() {
     }
     let busiest = heat.ranges.iter().find(|range| range.reads_per_day > 0.0).expect("a range that is read");
     assert!(busiest.start.as_ref() <= &b"key/042"[..] && busiest.last_read_ms_ago < 60_000, "{busiest:?}");
-    let refused = admin.heat(v1::HeatRequest { top_keys: 1001, ranges: 0 }).await.unwrap_err();
+    let refused = admin.heat(v1::HeatRequest { window_ms: 10_001, ..Default::default() }).await.unwrap_err();
+    assert!(refused.message().contains("window_ms"), "{refused}");
+    let refused = admin.heat(v1::HeatRequest { top_keys: 1001, ranges: 0, window_ms: 0 }).await.unwrap_err();
     assert!(refused.message().contains("the limit is 1000"), "{refused}");
-    let refused = admin.heat(v1::HeatRequest { top_keys: 0, ranges: 4097 }).await.unwrap_err();
+    let refused = admin.heat(v1::HeatRequest { top_keys: 0, ranges: 4097, window_ms: 0 }).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
 }
 

@@ -291,7 +291,7 @@ async fn a_replica_that_is_not_read_is_told_by_its_leader_what_is_hot() {
         for _ in 0..20 {
             cluster.get(leader, "hot").await;
         }
-        let request = v1::HeatRequest { top_keys: 10, ranges: 1 };
+        let request = v1::HeatRequest { top_keys: 10, ranges: 1, window_ms: 0 };
         let heat = cluster.admin(follower).await.heat(request).await.unwrap().into_inner();
         heat.keys.iter().any(|key| key.key == "hot" && key.reads_per_day > 0.0)
     })
