@@ -131,6 +131,17 @@ pub struct ExportOptions {
     pub consistent: bool,
 }
 
+/// `heat`
+#[derive(Debug, Default, Args)]
+pub struct HeatOptions {
+    /// Instead, record the accesses, and write a self-contained heat map page to this file, or to standard output for -
+    #[arg(long, conflicts_with = "ranges", value_name = "FILE")]
+    pub html: Option<PathBuf>,
+    /// Length of the recording, e.g. 30s or 2h [default: 1m]
+    #[arg(long = "for", requires = "html", conflicts_with = "ranges", value_parser = parse_some_time, value_name = "TIME")]
+    pub duration: Option<Duration>,
+}
+
 /// `tiers`
 #[derive(Debug, Default, Args)]
 pub struct TiersOptions {
@@ -169,6 +180,7 @@ pub struct AddedOptions {
     pub import: ImportOptions,
     pub redis: RedisOptions,
     pub export: ExportOptions,
+    pub heat: HeatOptions,
     pub tiers: TiersOptions,
     pub bench: BenchOptions,
     pub demo: DemoOptions,
@@ -185,6 +197,7 @@ impl AddedOptions {
             "scan" | "move" => augment::<RangeOptions>(command),
             "import" => augment::<RedisOptions>(augment::<ImportOptions>(command)),
             "export" => augment::<ExportOptions>(command),
+            "heat" => augment::<HeatOptions>(command),
             "tiers" => augment::<TiersOptions>(command),
             "demo" => augment::<DemoOptions>(command),
             "bench" => augment::<BenchOptions>(command),
@@ -204,6 +217,7 @@ impl AddedOptions {
                 added.redis = RedisOptions::from_arg_matches(matches)?;
             }
             Some(("export", matches)) => added.export = ExportOptions::from_arg_matches(matches)?,
+            Some(("heat", matches)) => added.heat = HeatOptions::from_arg_matches(matches)?,
             Some(("tiers", matches)) => added.tiers = TiersOptions::from_arg_matches(matches)?,
             Some(("demo", matches)) => added.demo = DemoOptions::from_arg_matches(matches)?,
             Some(("bench", matches)) => added.bench = BenchOptions::from_arg_matches(matches)?,

@@ -14,10 +14,10 @@ use crate::{
     output::{bytes, percent},
 };
 
-const HEADER: [&str; 7] = ["TIER", "SIZE", "CAPACITY", "COST/MONTH", "SHARE", "HIT RATIO", "FULL IN"];
+pub(super) const HEADER: [&str; 7] = ["TIER", "SIZE", "CAPACITY", "COST/MONTH", "SHARE", "HIT RATIO", "FULL IN"];
 
 #[derive(Debug, Serialize)]
-struct TierView {
+pub(super) struct TierView {
     tier: String,
     rank: u32,
     #[serde(flatten)]
@@ -35,17 +35,21 @@ pub(super) async fn run(context: &Context) -> Ended {
     let Answers { told, coverage } = context.nodes().await?.statuses().await?;
     let view = ForecastView { tiers: views(told.iter().flat_map(|(_, status)| &status.tiers)), coverage };
     context.printer.print(&view, |view| {
-        let rows = view.tiers.iter().flat_map(|tier| tier.forecast.sizes.iter().map(|size| row(&tier.tier, size)));
-        let mut lines = vec![context.printer.table(&HEADER, rows.collect()).trim_end().to_owned()];
-        for TierView { tier, forecast, .. } in &view.tiers {
-            lines.extend(forecast.message.as_ref().map(|message| format!("{tier}: {message}")));
-        }
+        let (rows, notes) = rows_and_notes(&view.tiers);
+        let mut lines = vec![context.printer.table(&HEADER, rows).trim_end().to_owned()];
+        lines.extend(notes);
         lines.join("\n")
     })?;
     Ok(view.coverage.conclude(&context.printer))
 }
 
-fn views<'a>(statuses: impl IntoIterator<Item = &'a TierStatus>) -> Vec<TierView> {
+pub(super) fn rows_and_notes(tiers: &[TierView]) -> (Vec<Vec<String>>, Vec<String>) {
+    let rows = tiers.iter().flat_map(|tier| tier.forecast.sizes.iter().map(|size| row(&tier.tier, size)));
+    let notes = tiers.iter().filter_map(|tier| Some(format!("{}: {}", tier.tier, tier.forecast.message.as_ref()?)));
+    (rows.collect(), notes.collect())
+}
+
+pub(super) fn views<'a>(statuses: impl IntoIterator<Item = &'a TierStatus>) -> Vec<TierView> {
     let mut tiers: BTreeMap<(u32, String), Vec<&TierStatus>> = BTreeMap::new();
     for status in statuses {
         tiers.entry((status.rank, status.name.clone())).or_default().push(status);

@@ -3,6 +3,10 @@
 //! A row is what one node knows. Nodes with copies of the same data tell each other how hot it is, so of several that know a key
 //! the one that knows of most reads is told. A range is one of its node: others may have other data in the same one.
 
+pub(super) mod page;
+pub(super) mod recording;
+mod timeline;
+
 use std::collections::BTreeSet;
 
 use serde::Serialize;
@@ -16,7 +20,7 @@ use super::Ended;
 use crate::{
     CommandError,
     answers::{Answers, Coverage},
-    args::HeatArguments,
+    args::{HeatArguments, added::HeatOptions},
     context::{Context, Nodes},
     output::{TextField, TextOrBase64, bound, bytes},
 };
@@ -143,7 +147,10 @@ impl HeatView {
     }
 }
 
-pub(super) async fn run(context: &Context, arguments: &HeatArguments) -> Ended {
+pub(super) async fn run(context: &Context, arguments: &HeatArguments, options: &HeatOptions) -> Ended {
+    if let Some(file) = &options.html {
+        return Box::pin(page::run(context, file, options.duration, arguments.keys)).await;
+    }
     let nodes = context.nodes().await?;
     let view = HeatView::of(read(&nodes, arguments.ranges).await?, arguments.keys, arguments.ranges);
     context.printer.print(&view, |view| tables(context, view))?;

@@ -101,7 +101,7 @@ async fn dispatch_base(context: &Context, command: Command, added: &AddedOptions
         Command::Scan(arguments) => scan::run(context, &arguments, &added.range).await,
         Command::Import(arguments) => import::run(context, &arguments, added).await,
         Command::Export(arguments) => export::run(context, &arguments, &added.export).await,
-        Command::Heat(arguments) => heat::run(context, &arguments).await,
+        Command::Heat(arguments) => heat::run(context, &arguments, &added.heat).await,
         Command::Explain(arguments) => explain::run(context, &arguments).await,
         Command::Tiers if added.tiers.forecast => forecast::run(context).await,
         Command::Tiers => tiers::run(context).await,

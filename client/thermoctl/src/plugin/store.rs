@@ -68,17 +68,24 @@ pub(super) fn run_in_pod(
             "this command runs in a pod and cannot access local files; use: kubectl thermocline {command} - {sign} {file}"
         )));
     }
-    let (relayed, authority) =
-        match crate::parse(std::iter::once(PROGRAM.into()).chain(words.iter().map(Into::into)).collect()) {
-            Ok((parsed, _)) => match parsed.command {
-                AnyCommand::Authority(arguments) => (None, Some(arguments)),
-                other => (relayed_settings(other)?, None),
-            },
-            Err(error) if ["backup", "restore", "verify", "authority"].contains(&command.as_str()) => {
-                return Ok(crate::explained(&error));
-            }
-            Err(_) => (None, None),
-        };
+    let (relayed, authority) = match crate::parse(
+        std::iter::once(PROGRAM.into()).chain(words.iter().map(Into::into)).collect(),
+    ) {
+        Ok((_, added)) if added.heat.html.as_ref().is_some_and(|file| file.as_os_str() != "-") => {
+            return Err(CommandError::Usage(
+                    "this command runs in a pod and cannot access local files; use: kubectl thermocline heat --html - > FILE"
+                        .to_owned(),
+                ));
+        }
+        Ok((parsed, _)) => match parsed.command {
+            AnyCommand::Authority(arguments) => (None, Some(arguments)),
+            other => (relayed_settings(other)?, None),
+        },
+        Err(error) if ["backup", "restore", "verify", "authority"].contains(&command.as_str()) => {
+            return Ok(crate::explained(&error));
+        }
+        Err(_) => (None, None),
+    };
     let store = chosen(&kubectl.json(&["get", "storageclusters.thermocline.dev"])?, store)?;
     let label = format!("thermocline.dev/cluster={store},thermocline.dev/node");
     let pods = kubectl.json(&["get", "pods", "-l", &label])?;

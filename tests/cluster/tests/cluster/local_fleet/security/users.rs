@@ -32,6 +32,14 @@ async fn commands_show_only_permitted_keys(fleet: &Fleet, root: &Client) {
         let shown = fleet.ok(&as_alice(command));
         assert!(shown.contains("alice/key") && !shown.contains("bob/"), "{shown}");
     }
+    let mut command = fleet.command();
+    command.args(as_alice(&["heat", "--html", "-", "--for", "1s"]));
+    let recorder = std::thread::spawn(move || command.output().unwrap());
+    while !recorder.is_finished() {
+        futures::future::try_join(root.get("alice/key"), root.get("bob/key")).await.unwrap();
+    }
+    let page = String::from_utf8(recorder.join().unwrap().stdout).unwrap();
+    assert!(page.contains("alice/key") && !page.contains("bob/"), "{page}");
     for command in [&["explain", "bob/key"][..], &["scan"], &["stats"]] {
         assert!(fleet.refused(&as_alice(command), 1).contains("user alice has no permission"), "{command:?}");
     }
