@@ -34,7 +34,8 @@ ifneq ($(filter --layers,$(ARGS)),)
 else
 	@scripts/bootstrap --data
 	@$(DEMO) --no-default-features
-	@$(TARGET)/release/thermoctl demo $(if $(findstring --seconds,$(ARGS)),,--seconds 150) $(ARGS)
+	@$(TARGET)/release/thermoctl demo $(if $(findstring --seconds,$(ARGS)),,--seconds 150) \
+		$(if $(findstring --html,$(ARGS)),,--html $(TARGET)/heat.html) $(ARGS)
 endif
 
 ##@ Tests

@@ -169,6 +169,9 @@ pub struct DemoOptions {
     /// default manifests are then those of examples/layers
     #[arg(long, conflicts_with_all = ["data", "seconds", "seed"])]
     pub layers: bool,
+    /// Write a heat map page of the load to this file
+    #[arg(long, conflicts_with = "layers", value_name = "FILE")]
+    pub html: Option<PathBuf>,
 }
 
 /// The added options. Those of other commands than the one that runs have their defaults.

@@ -7,6 +7,7 @@
 mod balance;
 mod data_set;
 mod disaster;
+mod heat_map;
 mod layers;
 mod load;
 mod manifests;
@@ -23,6 +24,7 @@ mod written;
 
 use std::{
     io::IsTerminal,
+    path::Path,
     sync::{Arc, atomic::AtomicU64},
     time::{Duration, Instant},
 };
@@ -48,7 +50,7 @@ use self::{
     summary::Summary,
     written::Written,
 };
-use super::{Ended, fleet, local};
+use super::{Ended, fleet, heat, local};
 use crate::{
     CommandError, ExitCode,
     args::{DemoArguments, added::DemoOptions},
@@ -78,9 +80,11 @@ pub(super) async fn run(context: &Context, arguments: &DemoArguments, options: &
     let objects = manifests::read(&arguments.file)?;
     let seed = arguments.seed.unwrap_or_else(rand::random);
     // Everything that can be wrong is found before anything is started or removed.
+    let html = options.html.as_deref();
+    html.map(heat::page::check_writable).transpose()?;
     context.printer.remark("reading the data ...");
     let data = data_set::read(arguments.data.as_deref(), data_bytes(&objects), seed)?;
-    let shown = Box::pin(show(context, arguments, &layout, &objects, data, seed));
+    let shown = Box::pin(show(context, arguments, &layout, &objects, data, seed, html));
     with_cluster(context, arguments, &layout, &objects, shown).await
 }
 
@@ -173,6 +177,7 @@ async fn show(
     objects: &[Object],
     data: DataSet,
     seed: u64,
+    html: Option<&Path>,
 ) -> Ended {
     local::wait_until_ready(context, layout, READY, || None).await?;
     let progress = Progress::new(context.printer);
@@ -183,8 +188,9 @@ async fn show(
     let key = data.records.first().map(|(key, _)| String::from_utf8_lossy(key).into_owned()).unwrap_or_default();
     let written = Arc::new(Written::loaded(data.records));
     let warm_up = Duration::from_secs(arguments.seconds);
-    let Played { load, tiering, recovery, evening } =
-        Box::pin(play::play(stage, &client, Arc::clone(&written), evening, warm_up, seed)).await?;
+    let playing = Box::pin(play::play(stage, &client, Arc::clone(&written), evening, warm_up, seed));
+    let (played, page_written) = Box::pin(heat_map::record(stage, html, playing)).await;
+    let Played { load, tiering, recovery, evening } = played?;
     // Before everything is read again: the table tells what the load met.
     let statuses = stage.statuses().await;
     progress.start(Step::Verify);
@@ -197,6 +203,10 @@ async fn show(
     let results = Results { source, balance: evening, load, summary, shards, recovery, proof, tiering };
     context.printer.print(&results, |results| results.text(&context.printer))?;
     judge(&results.load, proof)?;
+    page_written?;
+    if let Some(file) = html {
+        context.printer.remark(&format!("Heat map   file://{}", fleet::absolute(file)?.display()));
+    }
     let home = layout.root().display();
     let commands = format!("\n  thermoctl top --home {home}\n  thermoctl explain --home {home} {key}");
     linger(context, arguments, &commands).await

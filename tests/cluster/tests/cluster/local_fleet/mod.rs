@@ -147,10 +147,11 @@ fn the_demonstration_ends_well_and_leaves_nothing() {
         let text = smaller.iter().fold(text, |text, (from, to)| text.replace(from, to));
         std::fs::write(manifests.join(path.file_name().unwrap()), text).unwrap();
     }
+    let page = fleet.directory().join("heat.html");
     let run = |data: &str| {
         let mut demo = fleet.command();
         demo.args(["demo", "--data", data, "--seconds", "8", "--seed", "7", "--address", &fleet.address, "-o", "json"]);
-        demo.arg("-f").arg(&manifests).output().unwrap()
+        demo.arg("--html").arg(&page).arg("-f").arg(&manifests).output().unwrap()
     };
     let output = run("/nowhere/data.txt");
     assert!(!output.status.success() && text(&output.stderr).contains("/nowhere/data.txt"));
@@ -161,6 +162,7 @@ fn the_demonstration_ends_well_and_leaves_nothing() {
     let tiers: Vec<&str> =
         answer["summary"]["tiers"].as_array().unwrap().iter().map(|tier| tier["tier"].as_str().unwrap()).collect();
     assert_eq!(tiers, ["hot", "warm", "cold"]);
+    assert!(std::fs::read_to_string(&page).unwrap().contains(r#""sources":["memory","hot","warm","cold""#));
     let moved = answer["summary"]["moves"].as_array().unwrap().iter().map(|line| line["records"].as_u64().unwrap());
     assert!(moved.sum::<u64>() > 0, "nothing moved between tiers: {answer:#}");
     let hot_share = |phase: &str| answer["tiering"][phase]["tiers"][0]["share"].as_f64().unwrap();
