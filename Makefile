@@ -100,7 +100,7 @@ test-mobile: bootstrap ### Seeded scripts of mobile devices that go offline, are
 
 check: bootstrap format features imports lint generated suites examples ## The static checks of CI: formatters, linters, imports, test suites and generated files
 
-verify: check lint-minimal semver docs deny shell checker alerts dashboards ## Every static check; changes nothing, and fails on any finding
+verify: check lint-minimal semver docs deny shell checker alerts dashboards heat-page ## Every static check; changes nothing, and fails on any finding
 	@echo 'verify: no finding'
 
 format: ### rustfmt, checking only
@@ -136,6 +136,9 @@ semver: ### The library crates keep the public API of each released commit (COMM
 examples: ### ruff, mypy, gofmt and go vet on the examples and the Python package
 	@scripts/grpc-examples --lint
 	@scripts/mobile-python --lint
+
+heat-page: ### Biome and tsc on the script of the heat map page (needs Node.js)
+	@scripts/heat-page
 
 generated: ### Check that generated files are up to date
 	@scripts/build

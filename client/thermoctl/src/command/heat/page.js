@@ -1,5 +1,11 @@
 // Draws the data of page.rs. Keys are untrusted, so all text goes through textContent.
-"use strict";
+
+/**
+ * @typedef {{end: number, partial: boolean, reads: number[][], writes: number[]}} Recorded Rates by source and row.
+ * @typedef {Recorded & {start: number}} Column
+ * @typedef {(column: Column) => number[]} Rates
+ * @typedef {{header: string[], rows: string[][], notes?: string[]}} Table
+ */
 
 const READ_RAMP = ["#fdf0d5", "#f9b45c", "#e2562b", "#7a1230"];
 const WRITE_RAMP = ["#ece7f6", "#b3a2dc", "#7551b5", "#35166b"];
@@ -9,36 +15,69 @@ const MEMORY_COLOUR = "#9fd5c0";
 const DECADES = 2;
 const ROW_LABELS = 16;
 
-const byId = (id) => document.getElementById(id);
+/** @type {(id: string) => HTMLElement} */
+const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+/** @type {(values: number[]) => number} */
 const sum = (values) => values.reduce((total, value) => total + value, 0);
 const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 2 });
+/** @type {(value: number) => string} */
 const rate = (value) => `${compact.format(value)}/s`;
 
+/**
+ * @type {{started: number, rows: string[], sources: string[], columns: Recorded[], failures: string[],
+ *   keys: Table, forecast: Table}}
+ */
 const data = JSON.parse(byId("data").textContent);
 const columns = data.columns.map((column, index) => ({ ...column, start: data.columns[index - 1]?.end ?? 0 }));
-const duration = columns.at(-1).end;
+const duration = columns.at(-1)?.end ?? 0;
+/** @type {(seconds: number) => string} */
 const timestamp = (seconds) => new Date(data.started + seconds * 1000).toISOString();
+/** @type {(seconds: number) => string} */
 const clock = (seconds) => timestamp(seconds).slice(11, 19);
+/** @type {(column: Column, row: number) => number[]} */
 const bySource = (column, row) => column.reads.map((rates) => rates[row]);
+/** @type {Rates} */
 const reads = (column) => data.rows.map((_, row) => sum(bySource(column, row)));
+/** @type {Rates} */
 const writes = (column) => column.writes;
+/** @type {(rates: Rates) => number} */
 const mean = (rates) => sum(columns.map((column) => sum(rates(column)) * (column.end - column.start))) / duration;
 
+/**
+ * @param {Element} parent
+ * @param {string} tag
+ */
 function add(parent, tag, textContent = "", properties = {}) {
   return parent.appendChild(Object.assign(document.createElement(tag), { textContent }, properties));
 }
 
+/**
+ * @param {Element} parent
+ * @param {string} tag
+ * @param {Record<string, string | number>} attributes
+ */
 function addSvg(parent, tag, attributes) {
   const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
-  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
   return parent.appendChild(element);
 }
 
+/**
+ * @param {SVGElement} chart
+ * @param {Column} column
+ * @param {number} y
+ * @param {number} height
+ * @param {string} fill
+ */
 function bar(chart, column, y, height, fill) {
   if (height > 0) addSvg(chart, "rect", { y, height, x: column.start, width: column.end - column.start, fill });
 }
 
-/** The colour at a position from 0 to 1. */
+/**
+ * The colour at a position from 0 to 1.
+ * @param {string[]} ramp
+ * @param {number} position
+ */
 function interpolate(ramp, position) {
   const scaled = Math.max(0, position) * (ramp.length - 1);
   const index = Math.min(Math.floor(scaled), ramp.length - 2);
@@ -49,8 +88,11 @@ function interpolate(ramp, position) {
   return `rgb(${channels})`;
 }
 
+/**
+ * @param {PointerEvent} event
+ */
 function showTooltip(event) {
-  const box = event.currentTarget.getBoundingClientRect();
+  const box = /** @type {Element} */ (event.currentTarget).getBoundingClientRect();
   const column = columns.find(({ end }) => end >= ((event.clientX - box.left) / box.width) * duration);
   const row = Math.floor(((event.clientY - box.top) / box.height) * data.rows.length);
   if (!column || !data.rows[row]) return;
@@ -68,11 +110,22 @@ function showTooltip(event) {
   tooltip.style.top = `${Math.min(event.clientY + 12, innerHeight - tooltip.offsetHeight)}px`;
 }
 
-/** Adds a panel, and lets `draw` fill its legend, its chart of totals and its map. */
+/**
+ * Adds a panel, and lets `draw` fill its legend, its chart of totals and its map.
+ * @param {string} id
+ * @param {string} title
+ * @param {(legend: HTMLElement, totals: SVGElement, map: SVGElement) => void} draw
+ */
 function addPanel(id, title, draw) {
   const panel = add(byId("maps"), "div");
+  /** @type {(height: number, attributes: Record<string, string>) => SVGElement} */
   const chart = (height, attributes) =>
-    addSvg(panel, "svg", { viewBox: `0 0 ${duration} ${height}`, preserveAspectRatio: "none", role: "img", ...attributes });
+    addSvg(panel, "svg", {
+      viewBox: `0 0 ${duration} ${height}`,
+      preserveAspectRatio: "none",
+      role: "img",
+      ...attributes,
+    });
   add(panel, "h2", title);
   const legend = add(panel, "div", "", { className: "legend" });
   const totals = chart(1, { class: "totals", "aria-label": `${title}, over time` });
@@ -82,9 +135,17 @@ function addPanel(id, title, draw) {
   draw(legend, totals, map);
   for (const column of columns.filter(({ partial }) => partial)) bar(totals, column, 0, 1, "#1c273340");
   map.addEventListener("pointermove", showTooltip);
-  map.addEventListener("pointerleave", () => (byId("tooltip").hidden = true));
+  map.addEventListener("pointerleave", () => {
+    byId("tooltip").hidden = true;
+  });
 }
 
+/**
+ * @param {string} id
+ * @param {string} title
+ * @param {Rates} rates
+ * @param {string[]} ramp
+ */
 function addRatePanel(id, title, rates, ramp) {
   const hottest = Math.max(...columns.flatMap(rates));
   const peak = Math.max(...columns.map((column) => sum(rates(column))));
@@ -118,7 +179,9 @@ function addTierPanel() {
     for (const column of columns) {
       const total = sum(reads(column)) || 1;
       const shares = column.reads.map((rates) => sum(rates) / total);
-      shares.forEach((share, source) => bar(totals, column, sum(shares.slice(0, source)), share, colours[source]));
+      shares.forEach((share, source) => {
+        bar(totals, column, sum(shares.slice(0, source)), share, colours[source]);
+      });
       data.rows.forEach((_, row) => {
         const served = bySource(column, row);
         if (sum(served) > 0) bar(map, column, row, 1, colours[served.indexOf(Math.max(...served))]);
@@ -136,6 +199,10 @@ function addRowLabels() {
   });
 }
 
+/**
+ * @param {HTMLElement} section
+ * @param {Table} table
+ */
 function addTable(section, { header, rows, notes = [] }) {
   const table = add(section, "table");
   [header, ...rows].forEach((cells, index) => {
@@ -147,12 +214,14 @@ function addTable(section, { header, rows, notes = [] }) {
 }
 
 const [from, to] = [0, duration].map((seconds) => timestamp(seconds).slice(0, 19).replace("T", " "));
-byId("summary").textContent = `${from} to ${to} UTC. Mean reads ${rate(mean(reads))}, mean writes ${rate(mean(writes))}.`;
+byId("summary").textContent =
+  `${from} to ${to} UTC. Mean reads ${rate(mean(reads))}, mean writes ${rate(mean(writes))}.`;
 addRowLabels();
 addRatePanel("reads", "Reads", reads, READ_RAMP);
 addRatePanel("writes", "Writes", writes, WRITE_RAMP);
 addTierPanel();
-if (columns.some(({ partial }) => partial)) add(byId("failures"), "p", "Times that are shaded in the top charts lack some nodes.");
+if (columns.some(({ partial }) => partial))
+  add(byId("failures"), "p", "Times that are shaded in the top charts lack some nodes.");
 for (const failure of data.failures) add(byId("failures"), "p", failure);
 addTable(byId("keys"), data.keys);
 addTable(byId("forecast"), data.forecast);
