@@ -22,7 +22,7 @@ use crate::{
     answers::{Answers, Coverage},
     args::{HeatArguments, added::HeatOptions},
     context::{Context, Nodes},
-    output::{TextField, TextOrBase64, bound, bytes},
+    output::{Format, TextField, TextOrBase64, bound, bytes},
 };
 
 /// The most keys and ranges that a node returns.
@@ -152,20 +152,25 @@ pub(super) async fn run(context: &Context, arguments: &HeatArguments, options: &
         return Box::pin(page::run(context, file, options.duration, arguments.keys)).await;
     }
     let nodes = context.nodes().await?;
-    let view = HeatView::of(read(&nodes, arguments.ranges).await?, arguments.keys, arguments.ranges);
+    let mut heat = read(&nodes, arguments.ranges).await?;
+    if context.printer.format == Format::Table {
+        keep_user_keys(&nodes, &mut heat);
+    }
+    let view = HeatView::of(heat, arguments.keys, arguments.ranges);
     context.printer.print(&view, |view| tables(context, view))?;
     Ok(view.coverage.conclude(&context.printer))
 }
 
-/// Each node's heat of user keys.
 async fn read(nodes: &Nodes, ranges: u32) -> Result<Answers<HeatResponse>, CommandError> {
     let request = HeatRequest { top_keys: MAX_KEYS, ranges: (ranges + SPARE_RANGES).min(MAX_RANGES), window_ms: 0 };
-    let mut answers = nodes.call("heat", move |mut admin| async move { admin.heat(request).await }).await?;
+    nodes.call("heat", move |mut admin| async move { admin.heat(request).await }).await
+}
+
+fn keep_user_keys(nodes: &Nodes, answers: &mut Answers<HeatResponse>) {
     // A standalone node has no id, and reserves no keys.
     if nodes.all.iter().any(|node| node.id != 0) {
         answers.told.iter_mut().for_each(|(_, heat)| hide_internal_keys(heat));
     }
-    Ok(answers)
 }
 
 fn hide_internal_keys(heat: &mut HeatResponse) {

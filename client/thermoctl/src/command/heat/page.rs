@@ -98,7 +98,8 @@ struct ClusterState {
 impl ClusterState {
     async fn read(context: &Context, keys: u32) -> Result<Self, CommandError> {
         let nodes = context.nodes().await?;
-        let heat = super::read(&nodes, MAX_RANGES).await?;
+        let mut heat = super::read(&nodes, MAX_RANGES).await?;
+        super::keep_user_keys(&nodes, &mut heat);
         let ranges = heat.told.iter().flat_map(|(_, heat)| &heat.ranges).cloned().collect();
         let view = HeatView::of(heat, keys, 0);
         let Answers { told, .. } = nodes.statuses().await?;
