@@ -11,6 +11,7 @@ use bytes::Bytes;
 use crate::Write;
 
 const MAX_BLOCK_TEXT: usize = 32 << 20;
+const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
 const XZ_MEMORY_KIB: u32 = 256 << 10;
 
 /// One line.
@@ -28,6 +29,8 @@ pub struct Access {
 #[derive(Debug)]
 pub struct Reader<R> {
     input: BufReader<R>,
+    delimiter: char,
+    columns: usize,
     has_values: bool,
     line: u64,
     block_text: usize,
@@ -59,11 +62,21 @@ fn last_writes(accesses: Vec<Access>) -> Vec<Write> {
 impl<R: Read> Reader<R> {
     /// Checks the header.
     pub fn new(input: R) -> Result<Self> {
-        let mut reader =
-            Self { input: BufReader::new(input), has_values: false, line: 0, block_text: 0, pending: None };
-        let header = reader.next_line().context("read the header")?.unwrap_or_default();
-        ensure!(header.split(',').take(3).eq(["block", "op", "key"]), "the header must start with block,op,key");
-        reader.has_values = header.split(',').nth(3) == Some("value");
+        let mut reader = Self {
+            input: BufReader::new(input),
+            delimiter: ',',
+            columns: 0,
+            has_values: false,
+            line: 0,
+            block_text: 0,
+            pending: None,
+        };
+        let header = reader.next_line().context("read the header")?.unwrap_or_default().to_lowercase();
+        reader.delimiter = header.chars().find(|character| DELIMITERS.contains(character)).unwrap_or(',');
+        let names = split(&header, reader.delimiter);
+        reader.columns = names.len();
+        ensure!(names.starts_with(&["block", "op", "key"]), "the header must start with block,op,key");
+        reader.has_values = names.get(3) == Some(&"value");
         Ok(reader)
     }
 
@@ -85,12 +98,14 @@ impl<R: Read> Reader<R> {
 
     fn next_access(&mut self) -> Result<Option<Access>> {
         let Some(line) = self.next_line()? else { return Ok(None) };
-        let mut fields = line.split(',');
+        let mut fields = split(&line, self.delimiter).into_iter();
+        ensure!(fields.len() <= self.columns, "more fields than the header has; none may contain {:?}", self.delimiter);
         let (Some(block), Some(op @ ("get" | "put" | "del")), Some(key)) =
             (fields.next(), fields.next(), fields.next())
         else {
             bail!("expected a block, get, put or del, and a key");
         };
+        ensure!(!key.is_empty() && !key.contains('"'), "a key must not be empty, or contain a quote or the delimiter");
         let block = block.parse::<u64>().with_context(|| format!("{block:?} is not a number"))?;
         let value = if op == "put" && self.has_values {
             Some(fields.next().and_then(from_hex).context("expected a value in pairs of hexadecimal digits")?)
@@ -109,11 +124,18 @@ impl<R: Read> Reader<R> {
             ensure!(self.block_text < MAX_BLOCK_TEXT, "a block must have under {} MiB of text", MAX_BLOCK_TEXT >> 20);
             match line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
                 "" if line.is_empty() => return Ok(None),
-                "" => {}
+                text if text.split(DELIMITERS).all(|field| field.trim().is_empty()) => {}
+                text if text.contains('\r') => bail!("lines must end in LF or CRLF"),
                 text => return Ok(Some(text.to_owned())),
             }
         }
     }
+}
+
+/// The fields of a line, without padding and enclosing quotes.
+fn split(line: &str, delimiter: char) -> Vec<&str> {
+    let fields = line.split(delimiter).map(str::trim);
+    fields.map(|field| field.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(field)).collect()
 }
 
 fn from_hex(text: &str) -> Option<Bytes> {

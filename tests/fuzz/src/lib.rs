@@ -17,6 +17,16 @@ use thermocline_crds::{quantity::ByteSize, time_of_day::TimeOfDay, time_span::Ti
 use thermocline_engine::heat::{HeatConfig, HeatDigest, HeatTracker};
 use xxhash_rust::xxh3::xxh3_64;
 
+/// Each block of the chain example's file has distinct keys, which occur in the input.
+pub fn chain_file(input: &[u8]) {
+    let Ok(blocks) = thermocline_chain::trace::writes(input) else { return };
+    let text = String::from_utf8_lossy(input);
+    for writes in blocks.map_while(Result::ok) {
+        assert!(writes.is_sorted_by(|left, right| left.key < right.key));
+        assert!(writes.iter().all(|write| !write.key.is_empty() && text.contains(&write.key)));
+    }
+}
+
 /// A digest round-trips, and a tracker that merges it still writes a valid one. The input lacks the checksum.
 pub fn heat_digest(input: &[u8]) {
     let _ = HeatDigest::decode(input);
@@ -67,6 +77,11 @@ fn round_trip<T: FromStr + Display + Debug + PartialEq>(text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_edited_chain_file_is_refused_or_has_distinct_keys() {
+        replay::check("chain-file", chain_file);
+    }
 
     #[test]
     fn edited_rdb_data_is_refused_or_round_trips() {

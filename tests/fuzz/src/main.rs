@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 static TARGET: LazyLock<fn(&[u8])> =
     LazyLock::new(|| match std::env::var("FUZZ_TARGET").unwrap_or_default().as_str() {
+        "chain-file" => thermocline_fuzz::chain_file,
         "export-manifest" => thermocline_engine::fuzz::export_manifest,
         "heat-digest" => thermocline_fuzz::heat_digest,
         "import-input" => thermocline_transfer::fuzz::import_input,

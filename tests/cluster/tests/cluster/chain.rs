@@ -161,3 +161,15 @@ fn a_bad_line_yields_no_part_of_its_block() {
     }
     assert!(trace::writes("block,op,key,bytes\n7,put,a,32\n".as_bytes()).is_err());
 }
+
+#[test]
+fn quotes_and_padding_are_not_part_of_a_key() {
+    let first = |text: &str| trace::writes(text.as_bytes())?.next().unwrap();
+    let plain = first("block,op,key,value\n7,put,a,01").unwrap();
+    for text in ["block,op,key,value\n7,put,\"a\",01\n,,,", "Block; Op; Key; Value\n7; put; a ; 01"] {
+        assert_eq!(first(text).unwrap(), plain, "{text}");
+    }
+    for line in ["7,put,a,bb,01", "7,del,\"a,b\"", "7,put,,01"] {
+        assert!(first(&format!("block,op,key,value\n{line}")).is_err(), "{line}");
+    }
+}
