@@ -1,8 +1,11 @@
 #![allow(clippy::unwrap_used)]
 use std::time::Duration;
 
-use thermocline_planner::{FleetState, plan};
+use thermocline_planner::fleet::Role;
+use thermocline_planner::{FleetState, NodeId, Priority, Reason, ReplicaId, ShardId, plan};
+use thermocline_proto::UNDER_RESERVE;
 
+use super::convert::{cpu_of, running};
 use super::*;
 use crate::rebalance::test_fleet::{NOW, desired, heard, held, named, shard, three_nodes};
 use crate::rebalance::{BusyShards, policies};
@@ -360,7 +363,7 @@ fn small_neighbours_are_merged_once_they_have_been_idle_for_an_hour_and_the_inde
 
 #[test]
 fn of_open_moves_with_a_shard_in_common_the_first_counts() {
-    let open = |change| OpenMove { phase: OpenPhase::Approved, ..super::running(change) };
+    let open = |change| OpenMove { phase: OpenPhase::Approved, ..running(change) };
     let urgent = open(Change::TransferLeader { shard: ShardId(1), from: NodeId(1), to: NodeId(2) });
     let merge = open(Change::MergeShards { left: ShardId(9), right: ShardId(1) });
     let moves = Moves { open: vec![urgent.clone(), merge], ..Moves::default() };
