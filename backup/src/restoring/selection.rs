@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use thermocline_proto::MAX_KEY_BYTES;
 use thermocline_proto::v1::{RecordType, RestoredKeys, RestoredRange, TieredRecord};
-use thermocline_structures::keys::{self, DATABASES, Listed, MAX_NAME_BYTES, PREFIX};
+use thermocline_structures::keys::{self, Listed, MAX_NAME_BYTES, PREFIX};
 use thermocline_structures::{elements_end, head_of, split_point};
 
 use crate::error::{Error, Result};
@@ -213,10 +213,7 @@ fn check_given(name: &str, key: &[u8]) -> Result<()> {
 
 fn ranges_of(RestoredKeys { prefix, ranges }: &RestoredKeys) -> Vec<Range<Bytes>> {
     if !prefix.is_empty() {
-        (0..DATABASES)
-            .flat_map(|database| keys::ranges(database, prefix.as_bytes()))
-            .map(|(start, end)| start..end)
-            .collect()
+        keys::ranges_in_all_databases(prefix.as_bytes()).map(|(start, end)| start..end).collect()
     } else if ranges.is_empty() {
         vec![ranges::all()]
     } else {

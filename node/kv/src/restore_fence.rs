@@ -23,7 +23,7 @@ const DRAIN_POLL: Duration = Duration::from_millis(5);
 /// The ranges of stored keys that hold a restore's keys. Those of a prefix include all hashed keys, whose names they do not show.
 pub fn stored_ranges(restored: &RestoredKeys) -> Vec<KeyRange> {
     let bounds: Vec<(Bytes, Bytes)> = if !restored.prefix.is_empty() {
-        (0..keys::DATABASES).flat_map(|database| keys::ranges(database, restored.prefix.as_bytes())).collect()
+        keys::ranges_in_all_databases(restored.prefix.as_bytes()).collect()
     } else if restored.ranges.is_empty() {
         vec![(Bytes::new(), Bytes::from_static(FIRST_OWN_KEY))]
     } else {

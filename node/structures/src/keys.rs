@@ -94,6 +94,12 @@ pub fn ranges(database: u8, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
     ranges
 }
 
+/// The [`ranges`] of a prefix, database by database.
+#[doc(hidden)]
+pub fn ranges_in_all_databases(prefix: &[u8]) -> impl Iterator<Item = (Bytes, Bytes)> {
+    (0..DATABASES).flat_map(move |database| ranges(database, prefix))
+}
+
 /// The parts of a half-open range below, under and above [`PREFIX`]. An empty `end` is the end of the user keys.
 pub fn partition(start: &[u8], end: &[u8]) -> [Option<(Bytes, Bytes)>; 3] {
     let (mapped_start, mapped_end) = span(PREFIX);

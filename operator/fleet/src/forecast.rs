@@ -1,6 +1,6 @@
 //! Combines the nodes' forecasts of a tier, for its status and for `thermoctl tiers --forecast`. Pure.
 
-use thermocline_crds::v1alpha1::{SizeForecast, TierForecast};
+use thermocline_crds::v1alpha1::{Medium, SizeForecast, TierForecast};
 use thermocline_proto::v1;
 
 const SCALES: [f64; 5] = [0.25, 0.5, 1.0, 2.0, 4.0];
@@ -72,6 +72,18 @@ fn days_until_full(tier: &v1::TierStatus, scale: f64) -> Option<f64> {
         return Some(0.0);
     }
     forecast.growth_bytes_per_day.filter(|growth| *growth > 0.0).map(|growth| free / growth)
+}
+
+/// The monthly price of a GiB in a tier. A node without a controller knows no price, so its medium's default applies.
+#[must_use]
+pub fn price(nodes: &[&v1::TierStatus]) -> f64 {
+    nodes.iter().find_map(|tier| tier.cost_per_gib_month).unwrap_or_else(|| {
+        let is_used = |medium: &Medium| nodes.iter().any(|tier| tier.medium == medium.as_str());
+        [Medium::Nvme, Medium::Ssd, Medium::Hdd]
+            .into_iter()
+            .find(is_used)
+            .map_or(0.0, Medium::default_cost_per_gib_month)
+    })
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use thermocline_crds::v1alpha1::{Medium, SizeForecast, TierForecast};
-use thermocline_fleet::forecast::combine;
+use thermocline_crds::v1alpha1::{SizeForecast, TierForecast};
+use thermocline_fleet::forecast::{combine, price};
 use thermocline_proto::v1::TierStatus;
 
 use super::Ended;
@@ -63,17 +63,6 @@ pub(super) fn views<'a>(statuses: impl IntoIterator<Item = &'a TierStatus>) -> V
         TierView { tier, rank, forecast }
     });
     views.collect()
-}
-
-/// A node without a controller knows no price, so its medium's default applies.
-fn price(nodes: &[&TierStatus]) -> f64 {
-    nodes.iter().find_map(|tier| tier.cost_per_gib_month).unwrap_or_else(|| {
-        let is_used = |medium: &Medium| nodes.iter().any(|tier| tier.medium == medium.as_str());
-        [Medium::Nvme, Medium::Ssd, Medium::Hdd]
-            .into_iter()
-            .find(is_used)
-            .map_or(0.0, Medium::default_cost_per_gib_month)
-    })
 }
 
 fn row(tier: &str, size: &SizeForecast) -> Vec<String> {

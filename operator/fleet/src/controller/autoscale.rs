@@ -11,6 +11,7 @@ use super::Controller;
 use crate::autoscaling::{Decision, Limits, Member, Pool, Scaler, Step, quantity};
 use crate::desired::Desired;
 use crate::home::Home;
+use crate::status;
 
 /// The timers and the last decision of each pool that has autoscaling.
 #[derive(Default)]
@@ -25,23 +26,19 @@ impl Scalers {
     /// Sets or removes the condition ScalingLimited. `changed` has the objects whose status differs from the `stored` one.
     pub(super) fn describe(&self, stored: &[Object], changed: &mut Vec<Object>, now: Timestamp) {
         let about = CapacityCondition::ScalingLimited.as_str();
-        for old in stored.iter().filter(|object| object.kind() == Kind::StoragePool) {
-            let index = changed.iter().position(|new| new.kind() == old.kind() && new.name() == old.name());
-            let mut new = index.map_or_else(|| old.clone(), |index| changed.remove(index));
-            if let Object::StoragePool(pool) = &mut new {
+        status::amend(Kind::StoragePool, stored, changed, |object| {
+            let scaler = self.0.get(object.name());
+            if let Object::StoragePool(pool) = object {
                 let (is_enabled, generation) = (pool.extensions().autoscaling.is_some(), pool.metadata.generation);
                 let conditions = &mut pool.status.get_or_insert_default().conditions;
                 if !is_enabled {
                     conditions.retain(|one| one.type_ != about);
-                } else if let Some((_, Decision { reason, message, .. })) = self.0.get(old.name()) {
+                } else if let Some((_, Decision { reason, message, .. })) = scaler {
                     let verdict = (*reason != CapacityReason::WithinLimits).into();
                     condition::set_named(conditions, about, verdict, reason.as_str(), message, generation, now);
                 }
             }
-            if new != *old {
-                changed.insert(index.unwrap_or_default(), new);
-            }
-        }
+        });
     }
 }
 

@@ -104,6 +104,18 @@ pub(crate) fn told_with(
     changed
 }
 
+/// Edits the new status of each object of a kind. `changed` has the objects whose status differs from the `stored` one.
+pub(crate) fn amend(kind: Kind, stored: &[Object], changed: &mut Vec<Object>, edit: impl Fn(&mut Object)) {
+    for old in stored.iter().filter(|object| object.kind() == kind) {
+        let index = changed.iter().position(|new| new.kind() == kind && new.name() == old.name());
+        let mut new = index.map_or_else(|| old.clone(), |index| changed.remove(index));
+        edit(&mut new);
+        if new != *old {
+            changed.insert(index.unwrap_or_default(), new);
+        }
+    }
+}
+
 fn new_node(name: &str, node: &DesiredNode) -> StorageNode {
     let layer = Some(node.run.layer()).filter(|layer| !layer.is_active());
     let labels = layer.map(|layer| [(LAYER_LABEL.to_owned(), format!("{layer:?}"))].into());
