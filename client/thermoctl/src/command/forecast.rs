@@ -44,7 +44,10 @@ pub(super) async fn run(context: &Context) -> Ended {
 }
 
 pub(super) fn rows_and_notes(tiers: &[TierView]) -> (Vec<Vec<String>>, Vec<String>) {
-    let rows = tiers.iter().flat_map(|tier| tier.forecast.sizes.iter().map(|size| row(&tier.tier, size)));
+    let sizes = || tiers.iter().flat_map(|tier| tier.forecast.sizes.iter().map(move |size| (&tier.tier, size)));
+    let is_under_a_cent = |cost: f64| cost > 0.0 && cost < 0.01;
+    let decimals = if sizes().any(|(_, size)| is_under_a_cent(size.cost_per_month)) { 4 } else { 2 };
+    let rows = sizes().map(|(tier, size)| row(tier, size, decimals));
     let notes = tiers.iter().filter_map(|tier| Some(format!("{}: {}", tier.tier, tier.forecast.message.as_ref()?)));
     (rows.collect(), notes.collect())
 }
@@ -65,9 +68,8 @@ pub(super) fn views<'a>(statuses: impl IntoIterator<Item = &'a TierStatus>) -> V
     views.collect()
 }
 
-fn row(tier: &str, size: &SizeForecast) -> Vec<String> {
+fn row(tier: &str, size: &SizeForecast, decimals: usize) -> Vec<String> {
     let share = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| percent(value / 100.0));
-    let decimals: usize = if size.cost_per_month < 0.1 { 4 } else { 2 };
     vec![
         tier.to_owned(),
         if size.scale == 1.0 { "current".to_owned() } else { format!("{}x", size.scale) },
@@ -93,15 +95,21 @@ mod tests {
     fn a_row_has_the_declared_price_or_that_of_the_medium() {
         let curve = vec![v1::ForecastPoint { scale: 2.0, reads_per_second: 8.0 }];
         let mut tier = TierStatus {
+            name: "hot".to_owned(),
             medium: "NVMe".to_owned(),
             capacity_bytes: 1 << 30,
             forecast: Some(v1::TierForecast { offered_reads_per_second: 10.0, curve, ..v1::TierForecast::default() }),
             ..TierStatus::default()
         };
-        let twice = |tier: &TierStatus| row("hot", &views([tier])[0].forecast.sizes[3]);
+        let twice = |tier: &TierStatus| rows_and_notes(&views([tier])).0.remove(3);
         assert_eq!(twice(&tier), ["hot", "2x", "2.0 GiB", "0.60", "80.0 %", "80.0 %", "-"]);
         tier.cost_per_gib_month = Some(2.0);
         assert_eq!(twice(&tier)[3], "4.00");
+        for (price, decimals) in [(0.06, 2), (0.008, 4)] {
+            tier.cost_per_gib_month = Some(price);
+            let (rows, _) = rows_and_notes(&views([&tier]));
+            assert!(rows.iter().all(|row| row[3].len() == "0.".len() + decimals), "{rows:?}");
+        }
     }
 
     #[test]
