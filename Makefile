@@ -83,6 +83,9 @@ test-authority: bootstrap ### Validators under Byzantine faults, rebuilds and th
 balance: bootstrap ### Each rebalancing trigger on real nodes (BALANCE_QUIET_SECONDS=600)
 	@BALANCE_QUIET_SECONDS=$${BALANCE_QUIET_SECONDS:-600} scripts/test -E '$(call cluster_tests,balance|local_fleet::(balance|effects))' $(ARGS)
 
+test-slow-log: bootstrap ### The slow log, with a device, the Raft log and a peer delayed in turn
+	@scripts/test -E '$(call cluster_tests,slow_log)' $(ARGS)
+
 test-leases: bootstrap ### Linearizability with leader leases under faults and clock drift, and its failure if a lease never expires
 	@SIMULATION_SEEDS=$${SIMULATION_SEEDS:-30} HISTORY_SECONDS=$${HISTORY_SECONDS:-150} scripts/test -E \
 		'package(thermocline-simulation-tests) | test(/(^|::)leases?::|^a_cluster_stays_linearizable/)' $(ARGS)

@@ -21,6 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "thermocline/v1/restores.proto",
         "thermocline/v1/scrub.proto",
         "thermocline/v1/security.proto",
+        "thermocline/v1/slow_log.proto",
         "thermocline/v1/transfer.proto",
         "thermocline/authority/v1/authority.proto",
         "thermocline/authority/v1/peers.proto",

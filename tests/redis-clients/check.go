@@ -80,6 +80,12 @@ func standalone(ctx context.Context) {
 	}
 	equal[error](client.Watch(ctx, conflict, "a"), redis.TxFailedErr)
 
+	must(client.ConfigSet(ctx, "slowlog-log-slower-than", "0").Result())
+	must(client.Get(ctx, "a").Result())
+	isGet := func(entry redis.SlowLog) bool { return slices.Equal(entry.Args[:2], []string{"GET", "a"}) }
+	equal(slices.ContainsFunc(must(client.SlowLogGet(ctx, -1).Result()), isGet), true)
+	must(client.ConfigSet(ctx, "slowlog-log-slower-than", "10000").Result())
+
 	subscriber := other.Subscribe(ctx, "go")
 	must(subscriber.Receive(ctx))
 	equal(must(client.Publish(ctx, "go", "hello").Result()), 1)

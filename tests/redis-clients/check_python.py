@@ -39,6 +39,12 @@ class RedisPy(unittest.TestCase):
         self.assertEqual(pipeline.execute()[len(keys) :], [key * 100 for key in keys])
         self.assertEqual(list(self.client.scan_iter()), sorted(keys))
 
+    def test_slow_log(self) -> None:
+        self.client.config_set("slowlog-log-slower-than", 0)
+        self.addCleanup(self.client.config_set, "slowlog-log-slower-than", 10000)
+        self.client.set("a", "value")
+        self.assertIn("SET a (cause=", str(self.client.slowlog_get(128)))
+
     def test_watch(self) -> None:
         with self.client.pipeline() as pipeline:
             pipeline.watch("a")

@@ -46,6 +46,7 @@ fn the_commands_are_those_that_scripts_rely_on() {
             "validate",
             "completion",
             "stats",
+            "slow",
             "scrub",
             "backup",
             "restore",

@@ -9,6 +9,7 @@ mod clocks;
 mod expire;
 mod recover;
 mod scrub;
+mod slow;
 mod watch;
 
 use clap::{Args, Parser, Subcommand};
@@ -19,6 +20,7 @@ pub use self::clocks::{ClocksArguments, ClocksCommand, ResetArguments};
 pub use self::expire::ExpireArguments;
 pub use self::recover::RecoverArguments;
 pub use self::scrub::ScrubArguments;
+pub use self::slow::SlowArguments;
 pub use self::watch::WatchArguments;
 use crate::{args, context::ClientOptions, exit_code::EXIT_CODE_HELP};
 
@@ -46,6 +48,8 @@ pub enum AnyCommand {
     Base(Box<args::Command>),
     /// Show each node's engine statistics: operations, traffic, caches, SST files, flushes and compactions
     Stats(StatsArguments),
+    /// Show the slow requests of all nodes, and where they waited
+    Slow(SlowArguments),
     /// Verify every node's SST files now, and report damage. Exits with 1 if damage remains after the repairs
     Scrub(ScrubArguments),
     /// Back up the cluster to S3 or a directory, or list, verify or delete backups

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thermocline_engine::{Engine, Health};
 use thermocline_proto::UNDER_RESERVE;
+use thermocline_shard::waits::{Stage, Wait};
 use tokio::time::Instant;
 
 use crate::{ErrorKind, KvError, Result};
@@ -30,6 +31,7 @@ pub fn is_stalled(engine: &Engine) -> bool {
 
 /// Waits for the delay and then for the end of a write stall. A refusal is RESOURCE_EXHAUSTED: nothing was written.
 pub async fn wait(engine: &Engine, delay: Duration, deadline: Option<Instant>) -> Result<()> {
+    let _throttled = Wait::start(Stage::Queue);
     let latest = Instant::now() + LONGEST_WAIT;
     let room = async {
         tokio::time::sleep(delay).await;

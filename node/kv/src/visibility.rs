@@ -7,6 +7,7 @@ use thermocline_engine::{Attributes, RecordType, TieredRecord};
 use thermocline_proto::replica::v1::FeedChange;
 use thermocline_proto::v1;
 use thermocline_shard::operation::is_expired;
+use thermocline_shard::waits::{self, Stage, Wait};
 
 use crate::{ErrorKind, Result};
 
@@ -65,6 +66,8 @@ impl Archive {
         let reader = self.0.get().ok_or_else(|| {
             ErrorKind::Precondition.error("the value is archived, but this node has no archive; set spec.archive.pool")
         })?;
+        waits::note_tier(waits::ARCHIVE);
+        let _reading = Wait::start(Stage::Device);
         let values = reader.fetch_some(stubs.iter().map(|stub| (stub.key.clone(), stub.version)).collect(), heat).await;
         let values = values.map_err(|error| match error.kind() {
             ErrorKind::Unavailable => ErrorKind::ArchiveUnavailable.error(error.message()).with_source(error),

@@ -11,7 +11,7 @@ use thermocline_structures::{Entry, Grant, Kind};
 use tokio_util::sync::CancellationToken;
 
 use crate::compat::CONCURRENT_READS;
-use crate::{Message, Topic};
+use crate::{Message, SlowLog, Topic};
 
 /// A failed call of [`Storage`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -238,6 +238,12 @@ pub trait Host: Send + Sync {
 
     /// Records commands that ran together. `kind` is `read`, `write` or `other`.
     fn observe(&self, kind: &'static str, commands: usize, took: Duration);
+
+    /// The node's slow log, if it has one.
+    #[doc(hidden)]
+    fn slow_log(&self) -> Option<&dyn SlowLog> {
+        None
+    }
 }
 
 /// The state of a node.

@@ -26,6 +26,7 @@ mod programs;
 mod registry;
 mod session;
 mod signals;
+mod slow_log;
 mod statistics;
 mod striped;
 mod table;
@@ -42,5 +43,7 @@ pub use frontend::Frontend;
 pub use hub::{Message, Topic};
 #[cfg(fuzzing)]
 pub use parser::fuzz;
+#[doc(hidden)]
+pub use slow_log::{SlowCommands, SlowLog};
 pub use statistics::{Counter, Statistics};
 pub use striped::Striped;

@@ -33,6 +33,7 @@ mod security;
 pub mod service;
 mod shard_status;
 pub mod shutdown;
+mod slow_log;
 pub mod telemetry;
 
 #[doc(inline)]

@@ -201,6 +201,8 @@ impl Node {
             ..thermocline_system::Load::default()
         });
         let fitness = cluster.as_ref().map(|cluster| cluster.host.fitness().clone()).unwrap_or_default();
+        let tier_names = settings.tiers.iter().map(|tier| tier.name.clone()).collect();
+        metrics.slow_log.start(thermocline_engine::SystemClock::default(), tier_names);
         let facade = Arc::new(Facade {
             node: settings.node.clone(),
             range: settings.range.clone(),

@@ -29,6 +29,8 @@ pub mod program;
 pub mod raft;
 pub mod session;
 pub mod transaction;
+#[doc(hidden)]
+pub mod waits;
 
 mod answer;
 mod descriptor;

@@ -35,6 +35,7 @@ mod scan;
 mod scrub;
 mod shards;
 mod simulate;
+mod slow;
 mod stats;
 mod tiers;
 mod time_left;
@@ -85,6 +86,7 @@ async fn dispatch(context: &Context, command: AnyCommand, added: &AddedOptions) 
         AnyCommand::Recover(arguments) => Box::pin(recover::run(context, &arguments)).await,
         AnyCommand::Watch(arguments) => Box::pin(watch::run(context, &arguments)).await,
         AnyCommand::Stats(arguments) => stats::run(context, &arguments).await,
+        AnyCommand::Slow(arguments) => Box::pin(slow::run(context, &arguments)).await,
         AnyCommand::Scrub(arguments) => Box::pin(scrub::run(context, &arguments)).await,
         AnyCommand::Backup(arguments) => Box::pin(backup::backup(context, &arguments)).await,
         AnyCommand::Restore(arguments) => Box::pin(restore::run(context, &arguments)).await,

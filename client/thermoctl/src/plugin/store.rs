@@ -21,7 +21,7 @@ pub(super) fn drain(kubectl: &Kubectl, printer: Printer, node: &str, cancel: boo
 }
 
 /// Commands that speak to a store alone. The others are about files of this machine or fleets on it.
-const IN_POD: [&str; 22] = [
+const IN_POD: [&str; 23] = [
     "get",
     "put",
     "del",
@@ -37,6 +37,7 @@ const IN_POD: [&str; 22] = [
     "bench",
     "top",
     "stats",
+    "slow",
     "recover",
     "scrub",
     "backup",

@@ -11,6 +11,7 @@ use thermocline_kv::{ErrorKind, FORWARD_TIMEOUT, KvError, Result, delay};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::NodeId;
 use thermocline_shard::operation::Outcome;
+use thermocline_shard::waits::{Stage, Wait};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -71,10 +72,11 @@ pub(super) struct Exchanges {
 
 impl Exchanges {
     pub(super) async fn call(&self, lines: &Lines, node: NodeId, call: wire::ShardCall) -> Result<Outcome> {
+        let forwarding = Wait::start(Stage::Forward);
         let mut pending = self.enqueue(lines, node, call)?;
         loop {
             pending.response = match (&mut pending.response).await.map_err(|_| disconnected())?? {
-                Response::Answer(answer) => return result_of(answer),
+                Response::Answer(answer) => return result_of(answer, forwarding),
                 Response::Delayed(response) => response,
             };
             delay::report().await;

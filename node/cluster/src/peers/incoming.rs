@@ -17,6 +17,7 @@ use thermocline_kv::{Call, Context, ErrorKind, KvError, Store, cold, delay};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::replica::v1::shard_calls_server::ShardCalls;
 use thermocline_shard::operation::Outcome;
+use thermocline_shard::waits;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -64,7 +65,7 @@ impl Handler for FrameService {
 }
 
 async fn respond(store: &Store, call: wire::ShardCall, responder: Responder) {
-    let answering = pin!(cold::scope(answer(store, call)));
+    let answering = pin!(cold::scope(waits::scope(answer(store, call))));
     let (answer, held) = delay::observe(answering, || responder.report_delay()).await;
     responder.respond(&answer, Some(held));
 }
@@ -135,7 +136,7 @@ async fn answer_unless_cancelled(
             drop(answers.try_send((notice, pool.answer_bytes())));
         }
     };
-    let answering = pin!(Abortable::new(cold::scope(answer(store, call)), cancellation));
+    let answering = pin!(Abortable::new(cold::scope(waits::scope(answer(store, call))), cancellation));
     delay::observe(answering, on_delay).await.unwrap_or_else(|_| {
         let refusal = Some(ErrorKind::Cancelled.error("the sender cancelled the call").to_refusal());
         (wire::ShardAnswer { id, refusal, ..wire::ShardAnswer::default() }, pool.answer_bytes())
@@ -153,6 +154,7 @@ async fn answer(store: &Store, call: wire::ShardCall) -> Counted {
         _ => Ok(outcome),
     });
     answer.cold = cold::take();
+    answer.waits = waits::current().to_wire(|tier| store.dispatcher().replicas().reader().engine().tier_name(tier));
     match counted {
         Ok(outcome) => answer.outcome = Some(wire::Outcome { kind: Some(outcome) }),
         Err(error) => (answer.refusal, answer.shortage) = (Some(error.to_refusal()), error.kind().shortage().into()),

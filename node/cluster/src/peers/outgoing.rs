@@ -4,6 +4,7 @@ use prost::Message;
 use thermocline_kv::{Call, ErrorKind, KvError, Result, cold, delay};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_shard::operation::Outcome;
+use thermocline_shard::waits::{Stage, Wait};
 
 use crate::frames::{Event, Link, Method};
 
@@ -13,6 +14,7 @@ pub(super) async fn call_framed(link: &Link, envelope: &wire::ShardCall, call: &
         envelope.encode_raw(buffer);
         call.encode(buffer);
     };
+    let forwarding = Wait::start(Stage::Forward);
     let mut pending = link.request(Method::Call, envelope.encoded_len() + call.encoded_len(), encode).await?;
     loop {
         match pending.event().await {
@@ -20,7 +22,8 @@ pub(super) async fn call_framed(link: &Link, envelope: &wire::ShardCall, call: &
             Event::Disconnected => return Some(Err(disconnected())),
             Event::Response(answer) => {
                 let malformed = |error| ErrorKind::Internal.error(format!("cannot decode a peer's answer: {error}"));
-                return Some(wire::ShardAnswer::decode(answer).map_err(malformed).and_then(result_of));
+                let answer = wire::ShardAnswer::decode(answer).map_err(malformed);
+                return Some(answer.and_then(|answer| result_of(answer, forwarding)));
             }
         }
     }
@@ -30,7 +33,8 @@ pub(super) fn disconnected() -> KvError {
     ErrorKind::Disconnected.error("the stream ended before the answer")
 }
 
-pub(super) fn result_of(answer: wire::ShardAnswer) -> Result<Outcome> {
+pub(super) fn result_of(mut answer: wire::ShardAnswer, mut forwarding: Wait) -> Result<Outcome> {
+    forwarding.end(answer.waits.take().unwrap_or_default().into(), Stage::Forward);
     cold::note(answer.cold);
     let shortage = answer.shortage();
     let Some(refusal) = answer.refusal else {

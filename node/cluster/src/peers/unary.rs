@@ -9,6 +9,7 @@ use thermocline_proto::v1::mutation;
 use thermocline_proto::{MAX_RESPONSE_METADATA, v1};
 use thermocline_shard::NodeId;
 use thermocline_shard::operation::{Change, Kind, Operation, Outcome};
+use thermocline_shard::waits::{Stage, Wait};
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -24,6 +25,7 @@ pub(super) async fn forward(
     call: &Call,
     timeout: Duration,
 ) -> Result<Outcome> {
+    let _forwarding = Wait::start(Stage::Forward);
     let mut client = lines.kv(node).map_err(|error| ErrorKind::Unreachable.error(error.to_string()))?;
     match call {
         Call::Get(wire::ReadKey { key, read }) => {

@@ -20,6 +20,12 @@ impl Engine {
         self.components.storage.database.tier_count()
     }
 
+    /// The name of the tier at a position.
+    #[must_use]
+    pub fn tier_name(&self, position: usize) -> Option<&str> {
+        Some(self.components.storage.tiers.get(position)?.name())
+    }
+
     /// Starts to collect sampled accesses. Returns `None` if too many windows are open.
     #[must_use]
     pub fn open_heat_window(&self) -> Option<HeatWindow> {

@@ -1,7 +1,9 @@
 //! The memory that requests, responses and open streams hold.
 
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 
+use thermocline_shard::waits::{self, Stage};
 use tokio::time::{Duration, Instant, timeout_at};
 
 use super::{AdmissionError, AdmissionPool};
@@ -36,7 +38,7 @@ impl AdmissionPool {
     pub async fn reserve_answer(&self, bytes: usize, deadline: Option<Instant>) -> Result<HeldBytes, AdmissionError> {
         let mut held = self.answer_bytes();
         let until = answer_deadline(deadline);
-        let _turn = timeout_at(until, self.inner.answer_turn.lock()).await;
+        let _turn = waits::during(Stage::Queue, pin!(timeout_at(until, self.inner.answer_turn.lock()))).await;
         self.grow_soon(&mut held, bytes, Some(until)).await?;
         Ok(held)
     }
@@ -54,7 +56,7 @@ impl AdmissionPool {
             if held.grow(bytes) {
                 return Ok(());
             }
-            tokio::time::sleep(ANSWER_POLL).await;
+            waits::during(Stage::Queue, pin!(tokio::time::sleep(ANSWER_POLL))).await;
         }
         self.grow(held, bytes)
     }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use thermocline_engine::MAX_TIERS;
+use thermocline_shard::waits::{self, Stage, Wait};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Duration, Instant};
 
@@ -137,12 +138,14 @@ impl AdmissionPool {
         let mut held = self.request_bytes();
         self.grow(&mut held, bytes)?;
         let queue = self.queue(tier);
+        waits::note_tier(tier);
         let caller = queue.shedding.as_deref().map(PermitQueue::caller);
         let task = queue.spawn(queue.permit(self.inner.limits.waiting, deadline).await?, move || {
             // Held by the call itself, so that a client that goes away does not free what its running call still uses.
             let _held = held;
             call()
         });
+        let _reading = Wait::start(Stage::Device);
         let outcome = until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?;
         if let Some(caller) = caller {
             caller.served();
@@ -164,6 +167,7 @@ impl AdmissionPool {
             let _held = held;
             call(permit)
         });
+        let _reading = Wait::start(Stage::Device);
         until(deadline, task).await.ok_or(AdmissionError::ExpiredRunning)?.map_err(|_| lost(NO_RESULT).into())
     }
 
@@ -176,9 +180,13 @@ impl AdmissionPool {
         step: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, AdmissionError> {
         let queue = self.queue(tier);
+        waits::note_tier(tier);
+        let queueing = Wait::start(Stage::Queue);
         let turn = if queue.speed.is_quick() { None } else { until(start_by, queue.bulk_share.turn()).await };
         let slot = Arc::clone(&queue.bulk_slots).acquire_owned().await.map_err(lost)?;
         let permit = Arc::clone(&queue.permits).acquire_owned().await.map_err(lost)?;
+        drop(queueing);
+        let _reading = Wait::start(Stage::Device);
         let task = queue.workers.spawn(move || {
             let _held = (slot, turn, permit);
             step()
@@ -219,6 +227,7 @@ impl AdmissionPool {
 
     /// Waits until scripts use less than half of a tier's threads. The queues of the shards bound the waiters.
     pub(crate) async fn script_turn(&self, tier: usize) -> Result<OwnedSemaphorePermit, AdmissionError> {
+        let _queueing = Wait::start(Stage::Queue);
         Arc::clone(&self.queue(tier).script_turns).acquire_owned().await.map_err(lost)
     }
 

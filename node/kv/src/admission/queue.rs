@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use thermocline_shard::waits::{self, Stage};
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::{Duration, Instant};
 
@@ -61,7 +62,10 @@ impl Queue {
     pub(super) async fn permit(&self, limit: usize, deadline: Option<Instant>) -> Result<TierPermit, TierError> {
         let permit = match self.try_permit() {
             Some(permit) => permit,
-            None => Box::pin(until(deadline, self.wait(limit))).await.ok_or(AdmissionError::ExpiredWaiting)??,
+            None => {
+                let permit = waits::during(Stage::Queue, Box::pin(until(deadline, self.wait(limit)))).await;
+                permit.ok_or(AdmissionError::ExpiredWaiting)??
+            }
         };
         let has_expired = deadline.is_some_and(|deadline| deadline <= Instant::now());
         if has_expired { Err(AdmissionError::ExpiredWaiting.into()) } else { Ok(permit) }

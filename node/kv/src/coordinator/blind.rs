@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thermocline_shard::operation::{Change, Update};
 use thermocline_shard::transaction::{Failure, LOCK_TIMEOUTS_MS};
+use thermocline_shard::waits;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -60,7 +61,7 @@ impl Coordinator {
 
     fn start_writes(self: &Arc<Self>, groups: Vec<Group<Write>>) {
         for group in groups {
-            tokio::spawn(Arc::clone(self).write_group(group));
+            tokio::spawn(waits::scope(Arc::clone(self).write_group(group)));
         }
     }
 

@@ -10,6 +10,7 @@ use thermocline_proto::replica::v1::{AttemptId, Program};
 use thermocline_shard::operation::{self, Obstacle, Outcome, Update, blocked};
 use thermocline_shard::session::{RequestId, staged_receipt};
 use thermocline_shard::transaction::{Failure, Order, Transaction};
+use thermocline_shard::waits;
 
 use super::Coordinator;
 use super::reply::Reply;
@@ -59,12 +60,12 @@ impl Coordinator {
     /// Applies an update as a transaction of its own.
     pub(crate) async fn commit(self: &Arc<Self>, update: Update, request: Option<RequestId>) -> Attempted<Outcome> {
         let (this, (reply, replied)) = (Arc::clone(self), Reply::channel(self.dispatcher.router()));
-        tokio::spawn(async move {
+        tokio::spawn(waits::scope(async move {
             let mut open = Open::new(request);
             open.transaction.serve([reply.caller()]);
             let result = this.write(&mut open, update).await;
             this.close(open, || reply.send(result), || ()).await;
-        });
+        }));
         replied.await.map_err(Failure::Unknown)?
     }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use thermocline_proto::replica::v1::{self as wire, Program};
 use thermocline_proto::v1::{Condition, DetailedRecord, RecordType};
 use thermocline_shard::operation::Outcome;
+use thermocline_shard::waits::{self, Stage};
 use thermocline_structures::{is_dynamic, needs_values, sets_expiry};
 use tokio::sync::{Mutex, Semaphore};
 
@@ -192,7 +193,7 @@ impl ProgramReader {
             return Ok(evaluated);
         }
         let threads = if has_scripts { &self.script_threads } else { &self.threads };
-        let permit = Arc::clone(&threads[locks as usize]).acquire_owned().await;
+        let permit = waits::during(Stage::Queue, Box::pin(Arc::clone(&threads[locks as usize]).acquire_owned())).await;
         let (heads, programs) = (heads.clone(), programs.to_vec());
         let mut source = ShardSource::new(Arc::clone(&self.dispatcher), locks, self.max_bytes());
         let evaluate = move || {
@@ -201,7 +202,7 @@ impl ProgramReader {
             let evaluated = heads.evaluate(&programs, &mut source)?;
             source.finish().map(|()| evaluated)
         };
-        let evaluated = tokio::task::spawn_blocking(evaluate).await;
+        let evaluated = waits::during(Stage::Other, tokio::task::spawn_blocking(evaluate)).await;
         evaluated.map_err(|error| {
             ErrorKind::Internal.error(format!("cannot evaluate the command: {error}")).with_source(error)
         })?

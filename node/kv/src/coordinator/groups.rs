@@ -10,6 +10,7 @@ use bytes::Bytes;
 use thermocline_proto::replica::v1::{AttemptId, Program};
 use thermocline_shard::operation::Outcome;
 use thermocline_shard::transaction::Failure;
+use thermocline_shard::waits;
 use thermocline_structures::is_dynamic;
 use tokio::time::{Instant, sleep};
 
@@ -71,7 +72,7 @@ impl Coordinator {
     fn spawn_jobs(self: &Arc<Self>, mut jobs: Vec<Job>, release: Box<dyn FnOnce() + Send>) {
         jobs.retain(|job| !job.reply.is_closed());
         jobs.iter_mut().for_each(|job| job.memory = None);
-        tokio::spawn(Arc::clone(self).run_jobs(jobs, release));
+        tokio::spawn(waits::scope(Arc::clone(self).run_jobs(jobs, release)));
     }
 
     /// Runs the first jobs as one transaction, and then starts the rest.
@@ -122,7 +123,7 @@ impl Coordinator {
     /// Makes one optimistic attempt, outside the queue. `None`, without effect, after a conflict.
     pub(super) async fn try_once(self: &Arc<Self>, program: Program) -> Result<Option<Outcome>> {
         let (this, (reply, replied)) = (Arc::clone(self), Reply::channel(self.dispatcher.router()));
-        tokio::spawn(async move {
+        tokio::spawn(waits::scope(async move {
             let mut open = Open::new(None);
             open.transaction.serve([reply.caller()]);
             let result = Box::pin(this.run_optimistically(&mut open, &[program])).await;
@@ -134,7 +135,7 @@ impl Coordinator {
                 }
             });
             this.close(open, || reply.send(result), || ()).await;
-        });
+        }));
         replied.await?.map_err(error_of)
     }
 

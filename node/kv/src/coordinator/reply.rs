@@ -4,13 +4,14 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 
 use futures::future::{Either, select};
+use thermocline_shard::waits::{self, Stage, Wait, Waits};
 use tokio::sync::oneshot;
 
 use super::commit::unended;
 use crate::{Result, Router, delay};
 
 pub(super) struct Reply<T> {
-    sender: oneshot::Sender<T>,
+    sender: oneshot::Sender<(T, Waits)>,
     caller: Weak<()>,
 }
 
@@ -23,6 +24,7 @@ impl<T> Reply<T> {
         let ((sender, receiver), caller, delayed) = (oneshot::channel(), Arc::new(()), router.next_delay());
         (Self { sender, caller: Arc::downgrade(&caller) }, async move {
             let (_caller, delayed) = (caller, pin!(delayed));
+            let mut wait = Wait::start(Stage::Commit);
             let replied = match select(delayed, receiver).await {
                 Either::Left(((), receiver)) => {
                     delay::report().await;
@@ -30,7 +32,10 @@ impl<T> Reply<T> {
                 }
                 Either::Right((replied, _)) => replied,
             };
-            replied.map_err(|_| unended())
+            let Ok((value, reported)) = replied else { return Err(unended()) };
+            // For the remaining time, it has queued behind other transactions.
+            wait.end(reported, Stage::Latch);
+            Ok(value)
         })
     }
 
@@ -43,7 +48,8 @@ impl<T> Reply<T> {
         self.caller.strong_count() == 0
     }
 
+    /// The request also gets the waits of the current task.
     pub(super) fn send(self, value: T) {
-        drop(self.sender.send(value));
+        drop(self.sender.send((value, waits::current())));
     }
 }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thermocline_engine::{Engine, EngineError, Probe, Record};
+use thermocline_shard::waits;
 use tokio::time::Instant;
 
 pub(crate) use self::overflow::{Miss, Spill};
@@ -109,6 +110,7 @@ impl Reader {
     ) -> Result<Option<Record>> {
         loop {
             cold::note(tier > 0);
+            waits::note_tier(tier);
             if tier > 0
                 && self.join_prefetch(&key, deadline).await
                 && let Probe::Ready(record) = probe(&self.engine, &key, 0, heats)?
@@ -180,6 +182,7 @@ impl Reader {
         let (mut spills, mut has_joined) = (0, false);
         loop {
             cold::note(tier > 0);
+            waits::note_tier(tier);
             let missed = reads.take_missed();
             let has_fetched = if reads.point_reads > 0
                 && self.suits_run(tier)

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use thermocline_engine::Probe;
+use thermocline_shard::waits::{Stage, Wait};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -72,6 +73,7 @@ impl Reader {
     pub(super) async fn join_prefetch(&self, key: &Bytes, deadline: Option<Instant>) -> bool {
         let running = self.overflow.as_ref().and_then(|overflow| overflow.prefetches.subscribe(key));
         let Some(mut running) = running else { return false };
+        let _reading = Wait::start(Stage::Device);
         until(deadline, running.changed()).await.is_some()
     }
 }

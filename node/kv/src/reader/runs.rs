@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thermocline_engine::{Probe, Record};
+use thermocline_shard::waits;
 use tokio::time::Instant;
 
 use super::{Reader, note_cold, value_bytes};
@@ -34,8 +35,12 @@ impl Reader {
     /// A run of one key.
     pub(super) async fn read_single(&self, key: Bytes, heats: bool, deadline: Option<Instant>) -> Probed {
         let (reader, key_bytes) = (self.clone(), key.len());
-        let read = move |permit| reader.look_up(&key, heats, true, permit).0;
-        let probed = self.pool.run_brief(key_bytes, deadline, read).await?;
+        let read = move |permit| {
+            let (probed, tier, _) = reader.look_up(&key, heats, true, permit);
+            (probed, tier)
+        };
+        let (probed, tier) = self.pool.run_brief(key_bytes, deadline, read).await?;
+        waits::note_tier(tier);
         note_probed(&probed);
         probed
     }
@@ -44,18 +49,20 @@ impl Reader {
     pub(crate) async fn read_run(&self, keys: Vec<Bytes>, plan: RunPlan) -> Result<Vec<Probed>> {
         let (reader, key_bytes) = (self.clone(), keys.iter().map(Bytes::len).sum::<usize>());
         let read = move |permit| reader.look_up_each(&keys, plan, permit);
-        let probes = self.pool.run_brief(key_bytes, plan.deadline, read).await?;
+        let (probes, tier) = self.pool.run_brief(key_bytes, plan.deadline, read).await?;
+        waits::note_tier(tier);
         probes.iter().for_each(note_probed);
         Ok(probes)
     }
 
-    fn look_up_each(&self, keys: &[Bytes], plan: RunPlan, permit: TierPermit) -> Vec<Probed> {
+    /// Also returns the slowest tier that it has read.
+    fn look_up_each(&self, keys: &[Bytes], plan: RunPlan, permit: TierPermit) -> (Vec<Probed>, usize) {
         let (start, mut probes, mut bytes) = (Instant::now(), Vec::with_capacity(keys.len()), 0);
-        let mut kept = Some(permit);
+        let (mut kept, mut slowest) = (Some(permit), 0);
         for key in keys {
             let Some(permit) = kept.take().or_else(|| self.pool.queue(0).try_permit()) else { break };
-            let probed;
-            (probed, kept) = self.look_up(key, plan.heats, plan.descends, permit);
+            let (probed, tier, permit) = self.look_up(key, plan.heats, plan.descends, permit);
+            (kept, slowest) = (permit, tier.max(slowest));
             if let Ok(Probe::Ready(record)) = &probed {
                 bytes += value_bytes(record.as_ref());
             }
@@ -64,17 +71,17 @@ impl Reader {
                 break;
             }
         }
-        probes
+        (probes, slowest)
     }
 
-    /// Takes a permit of the fastest tier, and returns it unless the read has descended.
+    /// Takes a permit of the fastest tier, and returns the last tier that it has read, and the permit unless it has descended.
     fn look_up(
         &self,
         key: &Bytes,
         heats: bool,
         descends: bool,
         mut permit: TierPermit,
-    ) -> (Probed, Option<TierPermit>) {
+    ) -> (Probed, usize, Option<TierPermit>) {
         let (mut tier, mut start) = (0, Instant::now());
         let probed = self.engine.probe_gated(key, heats, &mut |slower| {
             if descends
@@ -93,10 +100,10 @@ impl Reader {
         }
         let probed = probed.map_err(KvError::from);
         if tier == 0 {
-            return (probed, Some(permit));
+            return (probed, tier, Some(permit));
         }
         self.pool.release(tier, permit, elapsed);
-        (probed, None)
+        (probed, tier, None)
     }
 }
 

@@ -10,6 +10,7 @@ use thermocline_engine::KeyRange;
 use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::NodeId;
 use thermocline_shard::operation::Outcome;
+use thermocline_shard::waits::{self, Stage, Wait};
 use tokio::time::{Instant, timeout_at};
 
 use super::{FORWARD_TIMEOUT, LOOKUP_TIMEOUT, PING_TIMEOUT, Router, data_nodes};
@@ -110,6 +111,7 @@ impl<'a> Attempts<'a> {
         self.tried.clear();
         self.hint = None;
         self.failed_rounds += 1;
+        let _searching = Wait::start(Stage::Forward);
         tokio::time::sleep(backoff).await;
         Ok(())
     }
@@ -175,9 +177,9 @@ impl<'a> Attempts<'a> {
         }
         let node = match (leader, self.context.is_unrouted()) {
             (Some(leader), false) => leader,
-            (None, false) => Box::pin(self.best_guess()).await?,
+            (None, false) => waits::during(Stage::Forward, Box::pin(self.best_guess())).await?,
             (Some(leader), true) if self.is_untried(leader) && !self.router.health.is_suspect(leader) => leader,
-            (_, true) => Box::pin(self.search(leader)).await?,
+            (_, true) => waits::during(Stage::Forward, Box::pin(self.search(leader))).await?,
         };
         Ok(*self.peer.insert(node))
     }

@@ -33,7 +33,9 @@ fn describe(call: &Call, database: u8) -> Option<(String, String)> {
     let command = match call.spec.action {
         Action::Standalone(Standalone::FlushAll) => return Some(("FLUSHALL".to_owned(), "all keys".to_owned())),
         Action::Standalone(Standalone::FlushDb) => return Some(("FLUSHDB".to_owned(), format!("database {database}"))),
-        Action::Local(command @ (Local::Client | Local::Config | Local::Function | Local::Script)) => command,
+        Action::Local(command @ (Local::Client | Local::Config | Local::Function | Local::Script | Local::SlowLog)) => {
+            command
+        }
         _ => return None,
     };
     let (subcommand, args) = call.args().split_first()?;
@@ -41,9 +43,10 @@ fn describe(call: &Call, database: u8) -> Option<(String, String)> {
     let resource = match (command, subcommand.as_str()) {
         (Local::Client, "kill" | "unblock") | (Local::Function, "delete") => joined(args.iter()),
         (Local::Config, "set") => joined(args.iter().step_by(2)),
-        (Local::Config, "resetstat") | (Local::Function, "flush" | "load" | "restore") | (Local::Script, "flush") => {
-            String::new()
-        }
+        (Local::Config, "resetstat")
+        | (Local::Function, "flush" | "load" | "restore")
+        | (Local::Script, "flush")
+        | (Local::SlowLog, "reset") => String::new(),
         _ => return None,
     };
     Some((format!("{} {subcommand}", call.spec.name).to_ascii_uppercase(), resource))

@@ -79,7 +79,9 @@ impl Session {
         memory.resize(footprint(&call.words) + footprint(&keys) + keys.len() * QUEUE_OVERHEAD).await?;
         let waiter = self.frontend.waiters.register(self.client.id, interest(&call, self.client.id), keys);
         let program = self.program(std::slice::from_ref(&call));
-        let mut replies = self.frontend.execute(program).await?;
+        let executed = self.frontend.execute(program).await;
+        self.log_if_slow(call.spec.name, std::slice::from_ref(&call), started.elapsed());
+        let mut replies = executed?;
         let Some(Block { timeout_ms, retry }) = replies.take_block() else { return Ok(Some(replies.take())) };
         if !retry.is_empty() {
             call.words = retry;
@@ -143,7 +145,12 @@ impl Session {
         sources.iter().for_each(|name| program.push(&[Bytes::from_static(b"type"), name.clone()]));
         // Only a program's last command can block.
         program.push(&call.words);
-        let mut replies = self.frontend.execute(program).await?;
+        // Each attempt is timed by itself, so that the slow log leaves out the time between them.
+        let started = Instant::now();
+        self.begin_command(call.spec.name, started);
+        let executed = self.frontend.execute(program).await;
+        self.log_if_slow(call.spec.name, std::slice::from_ref(call), started.elapsed());
+        let mut replies = executed?;
         let types: Vec<_> = sources.iter().map(|_| replies.take()).collect();
         let reply = replies.take();
         let is_spurious = reply.starts_with(b"-WRONGTYPE")

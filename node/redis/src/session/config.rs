@@ -1,4 +1,4 @@
-//! `CONFIG`. Manifests configure the cluster, so `notify-keyspace-events` is the only parameter whose change has an effect.
+//! `CONFIG`. Manifests configure the cluster, so only `notify-keyspace-events` and the parameters of the slow log have an effect.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,12 @@ use super::{Session, check_name, help, keyword, map};
 use crate::Permission;
 use crate::error::{Error, Result, excerpt};
 use crate::parser::MAX_ARGUMENT_BYTES;
+use crate::slow_log::MAX_LEN;
 
 const FORMS: &[&str] = &["GET <pattern> ...", "RESETSTAT", "SET <parameter> <value> ..."];
 const EVENTS: &str = "notify-keyspace-events";
+const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
+const SLOW_MAX_LEN: &str = "slowlog-max-len";
 
 /// Parameters that tune the in-memory encodings of Redis, with its defaults. A node remembers their values, and nothing uses them.
 const ENCODING_PARAMETERS: [(&str, i64); 17] = [
@@ -38,6 +41,8 @@ const ENCODING_PARAMETERS: [(&str, i64); 17] = [
 #[derive(Default)]
 struct Changes {
     events: Option<u16>,
+    slow_threshold_us: Option<i64>,
+    slow_max_len: Option<usize>,
     encodings: BTreeMap<String, i64>,
 }
 
@@ -47,10 +52,18 @@ impl Changes {
         for [name, value] in pairs {
             let unknown = || format!("ERR Unknown option or number of arguments for CONFIG SET - '{}'", excerpt(name));
             let (&name, current) = current.get_key_value(keyword(name).as_str()).ok_or_else(unknown)?;
-            let failed = |reason| format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}");
+            let failed =
+                |reason: &str| format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}");
             if name == EVENTS {
                 let invalid = || failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
                 changes.events = Some(events::parse(value).ok_or_else(invalid)?);
+            } else if name == SLOW_THRESHOLD {
+                let invalid = || failed("argument must be a number of microseconds, or -1");
+                changes.slow_threshold_us = Some(parse_integer(value).filter(|us| *us >= -1).ok_or_else(invalid)?);
+            } else if name == SLOW_MAX_LEN {
+                let invalid = || failed(&format!("argument must be between 0 and {MAX_LEN} inclusive"));
+                let length = parse_integer(value).and_then(|length| usize::try_from(length).ok());
+                changes.slow_max_len = Some(length.filter(|length| *length <= MAX_LEN).ok_or_else(invalid)?);
             } else if ENCODING_PARAMETERS.iter().any(|(known, _)| *known == name) {
                 let invalid = || failed("argument couldn't be parsed into an integer");
                 changes.encodings.insert(without_alias(name), parse_integer(value).ok_or_else(invalid)?);
@@ -95,11 +108,17 @@ impl Session {
 
     async fn set_parameters(&self, args: &[Bytes]) -> Result<()> {
         let (pairs @ [_, ..], []) = args.as_chunks() else { return Err(Error::arity("config|set")) };
-        let Changes { events, encodings } = Changes::parse(pairs, &self.parameters())?;
+        let Changes { events, slow_threshold_us, slow_max_len, encodings } = Changes::parse(pairs, &self.parameters())?;
         self.require(Permission::Write(b""))?;
+        if slow_threshold_us.is_some() || slow_max_len.is_some() {
+            self.require(Permission::Admin)?;
+        }
         if let Some(events) = events {
             self.frontend.storage.require_v2_programs().await?;
             self.frontend.set_events(events).await?;
+        }
+        if let Some(log) = self.frontend.host.slow_log() {
+            log.configure(slow_threshold_us, slow_max_len);
         }
         self.frontend.encoding_parameters.lock().extend(encodings);
         Ok(())
@@ -121,12 +140,17 @@ impl Session {
             ("save", ""),
             ("timeout", "0"),
         ];
+        let slow_log = self.frontend.host.slow_log().map(|log| {
+            let (threshold_us, max_len) = log.settings();
+            [(SLOW_THRESHOLD, threshold_us.to_string()), (SLOW_MAX_LEN, max_len.to_string())]
+        });
         let changed = self.frontend.encoding_parameters.lock();
         let encoding = |(name, default)| (name, changed.get(&without_alias(name)).unwrap_or(&default).to_string());
         actual
             .into_iter()
             .map(|(name, value)| (name, value.to_owned()))
             .chain(ENCODING_PARAMETERS.map(encoding))
+            .chain(slow_log.into_iter().flatten())
             .collect()
     }
 }

@@ -14,10 +14,12 @@ mod pipeline;
 mod programs;
 mod pubsub;
 mod scripts;
+mod slow_log;
 mod transaction;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use rand::SeedableRng;
@@ -56,6 +58,8 @@ pub(crate) struct Session {
     /// Parsed commands that have not run.
     queue: VecDeque<Result<Call>>,
     parked: Option<Parked>,
+    /// The latest command, and the start of its latest attempt.
+    running: Option<(&'static str, Instant)>,
     batching: Batching,
     /// Replaced with each login.
     observer: Option<Box<dyn ReadObserver>>,
@@ -79,6 +83,7 @@ impl Session {
             reply_mode: ReplyMode::On,
             queue: VecDeque::new(),
             parked: None,
+            running: None,
             batching: Batching::default(),
             observer: None,
             random: ChaCha8Rng::seed_from_u64(frontend.random()),
@@ -148,6 +153,9 @@ impl Session {
 
     /// Ends the session after [`run_queue`](Self::run_queue) was dropped.
     pub(crate) fn abandon_queue(&mut self) {
+        if let Some((name, started)) = self.running {
+            self.log_if_slow(name, &[], started.elapsed());
+        }
         self.queue.clear();
         self.output.push_error(Error::ABANDONED);
         self.has_quit = true;
@@ -170,6 +178,7 @@ impl Session {
     async fn dispatch(&mut self, call: Call) {
         let (spec, started) = (call.spec, Instant::now());
         self.client.details.lock().last_command = Some((spec.name, started));
+        self.begin_command(spec.name, started);
         if self.awaits_v2(&call)
             && let Err(failure) = self.frontend.storage.require_v2_programs().await
         {
@@ -194,7 +203,11 @@ impl Session {
         if let Some(reply) = reply.transpose() {
             self.output.push_result(reply);
         }
-        self.record("other", std::iter::once(spec), started);
+        let took = self.record("other", std::iter::once(spec), started);
+        // `EXEC` logs itself, with the keys of its commands.
+        if !matches!(spec.action, Action::Control(Control::Exec)) {
+            self.log_if_slow(spec.name, std::slice::from_ref(&call), took);
+        }
     }
 
     /// `None`: the command has written its replies itself.
@@ -252,6 +265,7 @@ impl Session {
                 self.set_database(database(&args[0])?);
                 Ok(Reply::OK)
             }
+            Local::SlowLog => self.slowlog_command(&args[0], &args[1..]),
             Local::SwapDb if database(&args[0])? == database(&args[1])? => Ok(Reply::OK),
             Local::SwapDb => Err(Error::fixed("ERR SWAPDB is not supported, because it would rewrite every key")),
             Local::Time => {
@@ -279,8 +293,13 @@ impl Session {
         self.client.details.lock().uses_resp3 = protocol == Protocol::Resp3;
     }
 
-    /// Counts commands that ran together, after their replies.
-    fn record(&mut self, kind: &'static str, commands: impl ExactSizeIterator<Item = &'static Spec>, started: Instant) {
+    /// Counts commands that ran together, after their replies, and returns their time.
+    fn record(
+        &mut self,
+        kind: &'static str,
+        commands: impl ExactSizeIterator<Item = &'static Spec>,
+        started: Instant,
+    ) -> Duration {
         let took = started.elapsed();
         self.frontend.host.observe(kind, commands.len(), took);
         let failures = self.output.take_failures();
@@ -296,6 +315,7 @@ impl Session {
             statistics.calls.add(calls);
             statistics.micros.add(calls * took.as_micros() as usize);
         }
+        took
     }
 }
 

@@ -96,10 +96,11 @@ impl Session {
         if let (Some(observer), Some(key)) = (&mut self.observer, &observed) {
             observer.after_read(key);
         }
+        let took = self.record(kind, batch[..answered].iter().map(|call| call.spec), started);
+        self.log_if_slow(batch[0].spec.name, &batch[..answered.max(1)], took);
         batch.drain(answered..).rev().for_each(|call| self.queue.push_front(Ok(call)));
         self.batching.by_shard = self.batching.by_shard.saturating_sub(answered);
         self.batching.singly = self.batching.singly.saturating_sub(answered);
-        self.record(kind, batch.iter().map(|call| call.spec), started);
     }
 
     /// Like the functions below, it returns the number of commands that it has answered. The others run again.

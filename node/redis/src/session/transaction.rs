@@ -160,7 +160,9 @@ impl Session {
         }
         let writes = |call: &Call| matches!(call.spec.action, Action::Data(command) if !command.is_read_only());
         let kind = if transaction.calls.iter().any(writes) { "write" } else { "read" };
-        let mut replies = match self.execute(&transaction.calls, Unit::Transaction(&transaction.watched)).await {
+        let executed = self.execute(&transaction.calls, Unit::Transaction(&transaction.watched)).await;
+        self.log_if_slow("exec", &transaction.calls, started.elapsed());
+        let mut replies = match executed {
             Err(error) if self.closes_after(&transaction.calls, &error) => return Ok(None),
             result => result?,
         };

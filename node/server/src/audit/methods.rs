@@ -49,6 +49,7 @@ pub(super) fn describer(action: &str) -> Option<Describe> {
         "Restores/DeleteKeys" => deleted_keys,
         "Restores/RelayShardChange" => fields::<v1::RelayShardChangeRequest>,
         "Scrub/StartScrub" => fields::<v1::StartScrubRequest>,
+        "SlowLog/UpdateSlowLog" => fields::<v1::UpdateSlowLogRequest>,
         _ => return None,
     };
     Some(describe)

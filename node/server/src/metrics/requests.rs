@@ -14,6 +14,7 @@ use super::mobile::MobileMetrics;
 use super::resources::ResourceMetrics;
 use super::traffic::Traffic;
 use super::{BUCKETS, Definition, REQUEST_DURATION, REQUESTS, REQUESTS_IN_FLIGHT};
+use crate::slow_log::SlowLog;
 
 /// A call of the data plane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +57,7 @@ pub struct NodeMetrics {
     pub(crate) storage: crate::last_known::LastKnown<super::storage::StorageFigures>,
     /// The monthly price of a GiB by tier name, as the controller last set it.
     pub(crate) tier_prices: Mutex<BTreeMap<String, f64>>,
+    pub(crate) slow_log: Arc<SlowLog>,
     pub(super) mobile: MobileMetrics,
     ended: IntCounterVec,
     duration: HistogramVec,
@@ -72,6 +74,7 @@ impl NodeMetrics {
             resources: ResourceMetrics::new(&registry)?,
             storage: crate::last_known::LastKnown::default(),
             tier_prices: Mutex::default(),
+            slow_log: Arc::new(SlowLog::new()),
             mobile: MobileMetrics::new(&registry)?,
             ended: IntCounterVec::new(options(&REQUESTS), REQUESTS.labels)?,
             duration: HistogramVec::new(

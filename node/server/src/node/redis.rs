@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use thermocline_kv::{cold, delay};
 use thermocline_redis::Frontend;
+use thermocline_shard::waits;
 use tokio::net::TcpListener;
 
 use super::descriptors::ConnectionLimits;
@@ -28,7 +29,8 @@ impl Node {
         let announcement = Arc::new(self.protocols.announcement.clone());
         self.listen(acceptor, listener, move |connection| {
             let (frontend, announcement) = (Arc::clone(&served), Arc::clone(&announcement));
-            cold::scope(delay::scope(connections::redis::serve(frontend, security.clone(), announcement, connection)))
+            let serving = connections::redis::serve(frontend, security.clone(), announcement, connection);
+            cold::scope(delay::scope(waits::scope(serving)))
         });
         Some(frontend)
     }

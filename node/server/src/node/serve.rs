@@ -40,6 +40,7 @@ use thermocline_proto::v1::recovery_server::RecoveryServer;
 use thermocline_proto::v1::restores_server::RestoresServer;
 use thermocline_proto::v1::scrub_server::ScrubServer;
 use thermocline_proto::v1::security_server::SecurityServer;
+use thermocline_proto::v1::slow_log_server::SlowLogServer;
 use thermocline_proto::v1::statistics_server::StatisticsServer;
 use thermocline_proto::v1::transfer_server::TransferServer;
 use thermocline_proto::{DESCRIPTOR_SET, MAX_BACKUP_MESSAGE_BYTES};
@@ -147,6 +148,7 @@ impl Node {
         let recovery = facade.cluster.clone().map(|cluster| RecoveryServer::new(RecoveryService(cluster)));
         let with_admin_api = |routes: Routes| {
             let routes = routes.add_service(admin.clone()).add_service(statistics.clone());
+            let routes = routes.add_service(SlowLogServer::from_arc(Arc::clone(&facade.metrics.slow_log)));
             let routes = recovery.iter().cloned().fold(routes, Routes::add_service);
             let routes = scrub.iter().cloned().fold(routes, Routes::add_service);
             let routes = clocks.iter().cloned().fold(routes, Routes::add_service);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_cluster::Cluster;
-use thermocline_redis::{Frontend, Host, HostStatus};
+use thermocline_redis::{Frontend, Host, HostStatus, SlowLog};
 
 use self::peers::OtherNodes;
 pub(crate) use self::service::PeersService;
@@ -70,5 +70,9 @@ impl Host for ThisNode {
 
     fn observe(&self, kind: &'static str, commands: usize, took: Duration) {
         self.facade.metrics.resources.redis.observe(kind, commands, took);
+    }
+
+    fn slow_log(&self) -> Option<&dyn SlowLog> {
+        Some(&*self.facade.metrics.slow_log)
     }
 }

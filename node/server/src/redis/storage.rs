@@ -12,6 +12,7 @@ use thermocline_proto::v1::{self, condition::Expected};
 use thermocline_proto::{FIRST_OWN_KEY, device_marker};
 use thermocline_redis::{Failure, Pending, ReadObserver, Scan, Storage, Versions};
 use thermocline_shard::program::{change_of, entry_of};
+use thermocline_shard::waits::{Stage, Wait};
 use thermocline_structures::{Entry, Kind, is_dynamic};
 use tokio::time::{Instant, sleep};
 
@@ -194,6 +195,7 @@ async fn retry<T, F: Future<Output = Result<T, KvError>>>(
             result => return result,
         }
         delay::report().await;
+        let _refused = Wait::start(Stage::Queue);
         sleep(backoff.next().unwrap_or(MAX_BACKOFF)).await;
     }
 }

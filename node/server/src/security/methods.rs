@@ -40,7 +40,7 @@ pub(super) fn role(path: &str) -> Role {
         ("thermocline.v1.Scrub" | "thermocline.v1.Clocks" | "thermocline.v1.Cuts" | "thermocline.v1.Restores", _) => {
             Role::Admin
         }
-        ("thermocline.v1.Recovery", _) => Role::Admin,
+        ("thermocline.v1.Recovery" | "thermocline.v1.SlowLog", _) => Role::Admin,
         ("thermocline.v1.Security", _) => Role::CertifiedMember,
         ("thermocline.authority.v1.ValidatorAdmin", "SetMembership") => Role::Only(MemberRole::Operator),
         ("thermocline.authority.v1.ValidatorPeer", _) => Role::Only(MemberRole::Validator),

@@ -13,6 +13,7 @@ use super::kv::{request_id, update_of};
 use super::{consistency, limits};
 use crate::metrics::{NodeMetrics, Rpc};
 use crate::security::keys::authorized;
+use crate::slow_log::{Origin, Trace};
 
 /// The end of the year 9999.
 const LATEST_MS: u64 = 253_402_300_799_999;
@@ -23,9 +24,14 @@ pub(crate) struct RecordsService {
 }
 
 impl RecordsService {
-    async fn timed<T>(&self, rpc: Rpc, call: impl Future<Output = thermocline_kv::Result<T>>) -> Result<T, Status> {
+    async fn timed<T>(
+        &self,
+        rpc: Rpc,
+        trace: Trace,
+        call: impl Future<Output = thermocline_kv::Result<T>>,
+    ) -> Result<T, Status> {
         let timer = self.metrics.start(rpc);
-        let result = call.await.map_err(Status::from);
+        let result = self.metrics.slow_log.watch(trace, call).await.map_err(Status::from);
         timer.finish(result.as_ref().err().map(Status::code));
         result
     }
@@ -55,11 +61,12 @@ impl RecordsService {
 #[tonic::async_trait]
 impl Records for RecordsService {
     async fn inspect(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::InspectResponse>, Status> {
+        let trace = Origin::of(&request).trace("Records/Inspect", [&request.get_ref().key]);
         let request = authorized(request)?.into_inner();
         limits::key("key", &request.key)?;
         consistency::of(request.read)?;
         let context = Context { zone: request.header.unwrap_or_default().zone, ..Context::unrouted() };
-        let mut page = self.timed(Rpc::Get, self.store.inspect(&context, request.key, request.read)).await?;
+        let mut page = self.timed(Rpc::Get, trace, self.store.inspect(&context, request.key, request.read)).await?;
         let record = page.records.pop().filter(|record| record.r#type() != v1::RecordType::Element);
         let ttl_ms = record.as_ref().map_or(0, |record| record.expires_at_ms.saturating_sub(page.now_ms));
         Ok(Response::new(v1::InspectResponse { record, staleness_ms: page.staleness_ms, ttl_ms }))
@@ -69,32 +76,36 @@ impl Records for RecordsService {
         &self,
         request: Request<v1::WriteExpiringRequest>,
     ) -> Result<Response<v1::WriteResponse>, Status> {
+        let origin = Origin::of(&request);
         let v1::WriteExpiringRequest { write, expiry } = authorized(request)?.into_inner();
         let v1::WriteRequest { header, conditions, mutations, .. } = write.unwrap_or_default();
+        let trace = origin.trace_write("Records/WriteExpiring", &mutations);
         let write =
             self.store.update(update_of(conditions, mutations, checked(expiry)?)?, request_id(header.as_ref())?);
-        self.timed(Rpc::Write, write).await.map(Response::new)
+        self.timed(Rpc::Write, trace, write).await.map(Response::new)
     }
 
     async fn set_expiry(&self, request: Request<v1::SetExpiryRequest>) -> Result<Response<v1::WriteResponse>, Status> {
+        let trace = Origin::of(&request).trace("Records/SetExpiry", [&request.get_ref().key]);
         let v1::SetExpiryRequest { header, key, expiry } = authorized(request)?.into_inner();
         limits::key("key", &key)?;
         let set =
             self.store.set_expiry(wire::SetExpiry { key, expiry: checked(expiry)? }, request_id(header.as_ref())?);
-        self.timed(Rpc::Write, set).await.map(Response::new)
+        self.timed(Rpc::Write, trace, set).await.map(Response::new)
     }
 
     async fn delete_range(
         &self,
         request: Request<v1::DeleteRangeRequest>,
     ) -> Result<Response<v1::DeleteRangeResponse>, Status> {
+        let trace = Origin::of(&request).trace("Records/DeleteRange", [&request.get_ref().start]);
         let v1::DeleteRangeRequest { start, end, all } = authorized(request)?.into_inner();
         limits::at_most("start", "bytes", start.len(), MAX_KEY_BYTES)?;
         limits::at_most("end", "bytes", end.len(), MAX_KEY_BYTES)?;
         if start.is_empty() && end.is_empty() && !all {
             return Err(Status::invalid_argument("start and end are both empty; set `all` to delete every key"));
         }
-        let shards = self.timed(Rpc::Delete, self.delete_listed(&start, &end)).await?;
+        let shards = self.timed(Rpc::Delete, trace, self.delete_listed(&start, &end)).await?;
         Ok(Response::new(v1::DeleteRangeResponse { shards }))
     }
 }

@@ -1,5 +1,6 @@
 //! The read side of a [`Resident`]: when its node's store may be read, and whether the result holds.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use thermocline_engine::KeyRange;
 use super::resident::{LOCK_WAIT, Resident};
 use crate::machine::ShardStore;
 use crate::raft::{ProposeError, RaftReplica, ReadIndexError};
+use crate::waits::{self, Stage};
 use crate::{Replica, ReplicaId, Role, ShardId};
 
 /// Which replicas may answer a read.
@@ -88,8 +90,8 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
         range: &KeyRange,
         consistency: Consistency,
     ) -> Result<Reading<S, R>, ReadError> {
-        let (state, whole_at) = self.barrier(consistency).await?;
-        let clock_ms = self.ledger().readable(range, LOCK_WAIT).await;
+        let (state, whole_at) = waits::during(Stage::Commit, pin!(self.barrier(consistency))).await?;
+        let clock_ms = waits::during(Stage::Latch, pin!(self.ledger().readable(range, LOCK_WAIT))).await;
         self.reading(state, whole_at, clock_ms, |owned| owned.covers(range))
     }
 
@@ -103,8 +105,8 @@ impl<S: ShardStore, R: Replica> Resident<S, R> {
         keys: &[Bytes],
         consistency: Consistency,
     ) -> Result<Reading<S, R>, ReadError> {
-        let (state, whole_at) = self.barrier(consistency).await?;
-        let clock_ms = self.ledger().keys_readable(keys, LOCK_WAIT).await;
+        let (state, whole_at) = waits::during(Stage::Commit, pin!(self.barrier(consistency))).await?;
+        let clock_ms = waits::during(Stage::Latch, pin!(self.ledger().keys_readable(keys, LOCK_WAIT))).await;
         self.reading(state, whole_at, clock_ms, |owned| keys.iter().all(|key| owned.contains(key)))
     }
 

@@ -41,6 +41,7 @@ mod redis_shards;
 mod released;
 mod repairs;
 mod sick_disk;
+mod slow_log;
 mod stripes;
 mod structures;
 mod transfer;

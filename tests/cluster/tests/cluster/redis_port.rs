@@ -226,7 +226,8 @@ fn a_user_needs_tls_and_a_password_and_is_held_to_its_current_permissions() -> R
     app.check(&[("PUBLISH app/news a", "1"), ("RESET", "RESET"), ("GET app/a", "NOAUTH"), (&login, "OK")])?;
     assert_eq!(subscriber.receive()?, "pmessage app/* app/news a");
     let forbidden = "GET shared/a; MSET app/b 1 b 1; COPY shared/a app/b; SORT app/l STORE b; ZUNION 2 app/z b; WATCH b; \
-                     KEYS app*; SCAN 0; DBSIZE; RANDOMKEY; FLUSHDB; PUBLISH b m; SUBSCRIBE b; PSUBSCRIBE *; CLIENT LIST";
+                     KEYS app*; SCAN 0; DBSIZE; RANDOMKEY; FLUSHDB; PUBLISH b m; SUBSCRIBE b; PSUBSCRIBE *; CLIENT LIST; \
+                     SLOWLOG GET; SLOWLOG LEN; SLOWLOG RESET; CONFIG SET slowlog-max-len 0";
     forbidden.split("; ").try_for_each(|command| app.check(&[(command, "NOPERM")]))?;
     app.check(&[("MULTI", "OK"), ("DEL shared/a", "NOPERM"), ("EXEC", "EXECABORT")])?;
     app.0.write_all(b"DEL app/a\r\nDEL shared/a\r\n")?;

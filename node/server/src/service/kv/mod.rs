@@ -28,6 +28,7 @@ use crate::owned_range::OwnedRange;
 use crate::security::Caller;
 use crate::security::keys::authorized;
 use crate::service::{deadline, status};
+use crate::slow_log::{Origin, Trace};
 
 pub use compat::Plane;
 use counted::AnswerHeld;
@@ -118,9 +119,14 @@ impl KvService {
         Ok((answer, Some(held)))
     }
 
-    async fn timed<T>(&self, rpc: Rpc, call: impl Future<Output = Result<T, Status>>) -> Result<Response<T>, Status> {
+    async fn timed<T>(
+        &self,
+        rpc: Rpc,
+        trace: Trace,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> Result<Response<T>, Status> {
         let timer = self.metrics.start(rpc);
-        let outcome = call.await;
+        let outcome = self.metrics.slow_log.watch(trace, call).await;
         timer.finish(outcome.as_ref().err().map(Status::code));
         outcome.map(Response::new)
     }
@@ -130,8 +136,9 @@ impl KvService {
 impl Kv for KvService {
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
         let request = authorized(request)?;
+        let trace = Origin::of(&request).trace("Kv/Get", [&request.get_ref().key]);
         let (metadata, (answer, held), mut extensions) =
-            self.timed(Rpc::Get, self.counted_get(request)).await?.into_parts();
+            self.timed(Rpc::Get, trace, self.counted_get(request)).await?.into_parts();
         if let Some(held) = held {
             extensions.insert::<AnswerHeld>(Arc::new(held));
         }
@@ -140,7 +147,8 @@ impl Kv for KvService {
 
     async fn batch_get(&self, request: Request<v1::BatchGetRequest>) -> Result<Response<v1::BatchGetResponse>, Status> {
         let request = message_size::with_default_limit(authorized(request)?, self.batch_get_limit);
-        let answered = self.timed(Rpc::BatchGet, self.backend.batch_get(request)).await?;
+        let trace = Origin::of(&request).trace("Kv/BatchGet", &request.get_ref().keys);
+        let answered = self.timed(Rpc::BatchGet, trace, self.backend.batch_get(request)).await?;
         let (metadata, (answer, held), mut extensions) = answered.into_parts();
         extensions.insert::<AnswerHeld>(Arc::new(held));
         Ok(Response::from_parts(metadata, answer, extensions))
@@ -148,17 +156,20 @@ impl Kv for KvService {
 
     async fn put(&self, request: Request<v1::PutRequest>) -> Result<Response<v1::WriteResponse>, Status> {
         let request = authorized(request)?;
-        self.timed(Rpc::Put, self.backend.put(request)).await
+        let trace = Origin::of(&request).trace("Kv/Put", [&request.get_ref().key]);
+        self.timed(Rpc::Put, trace, self.backend.put(request)).await
     }
 
     async fn delete(&self, request: Request<v1::DeleteRequest>) -> Result<Response<v1::WriteResponse>, Status> {
         let request = authorized(request)?;
-        self.timed(Rpc::Delete, self.backend.delete(request)).await
+        let trace = Origin::of(&request).trace("Kv/Delete", [&request.get_ref().key]);
+        self.timed(Rpc::Delete, trace, self.backend.delete(request)).await
     }
 
     async fn write(&self, request: Request<v1::WriteRequest>) -> Result<Response<v1::WriteResponse>, Status> {
         let request = authorized(request)?;
-        self.timed(Rpc::Write, self.backend.write(request)).await
+        let trace = Origin::of(&request).trace_write("Kv/Write", &request.get_ref().mutations);
+        self.timed(Rpc::Write, trace, self.backend.write(request)).await
     }
 
     type WriteManyStream = Outcomes;
@@ -170,7 +181,8 @@ impl Kv for KvService {
     ) -> Result<Response<Self::WriteManyStream>, Status> {
         let shards = Arc::clone(&self.backend)
             .shards("does not support WriteMany; send each write as its own request or in a batch")?;
-        let outcomes = shards.write_many(Caller::restricted(&request).as_ref(), request.into_inner())?;
+        let outcomes =
+            shards.write_many(Caller::restricted(&request).as_ref(), &Origin::of(&request), request.into_inner())?;
         Ok(Response::new(prime::primed(outcomes).await))
     }
 

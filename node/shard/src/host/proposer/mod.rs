@@ -34,6 +34,7 @@ use crate::command::Write;
 use crate::evaluation::{Evaluator, ReadFailure};
 use crate::machine::Answer;
 use crate::operation::{Operation, Outcome};
+use crate::waits::{Stage, Wait};
 use crate::{Replica, ReplicaId};
 
 /// Writes that wait to be proposed, at most: over it a write is refused. As many may wait for latches and reads.
@@ -169,7 +170,10 @@ impl Proposer {
                 mpsc::error::TrySendError::Closed(_) => WriteError::Stopped { replica },
             },
         )?;
-        outcome.await.map_err(|_| WriteError::Stopped { replica })?
+        let mut wait = Wait::start(Stage::Commit);
+        let (result, waits) = outcome.await.map_err(|_| WriteError::Stopped { replica })?;
+        wait.end(waits, Stage::Commit);
+        result
     }
 
     /// Keeps evaluations out of a range, for an entry that the caller proposes. `None` if the replica is busy or does not lead.

@@ -16,6 +16,7 @@ use crate::machine::Answer;
 use crate::operation::{
     Kind, Operation, Outcome, Update, YIELD_AFTER, answer_of, hull, keys_of, locked_by, range_of, yields,
 };
+use crate::waits::{Stage, Waits};
 
 /// After this many reruns a program leaves its group, whose other members may be changing which keys it uses.
 const RERUNS_IN_GROUP: u8 = 2;
@@ -27,7 +28,7 @@ pub(super) enum Caller {
     /// One of several plain writes.
     Batched(Waiter),
     Single {
-        reply: oneshot::Sender<Result<Outcome, SubmitError>>,
+        reply: oneshot::Sender<(Result<Outcome, SubmitError>, Waits)>,
         starts_clock: bool,
     },
     /// It proposes an entry of its own once it has the latch.
@@ -60,6 +61,8 @@ pub(super) struct Request {
     pub(super) pinned_ms: Option<u64>,
     /// When the proposer received it.
     pub(super) arrived: Option<Instant>,
+    /// Its time from then until it was ready to be proposed.
+    pub(super) waits: Waits,
 }
 
 impl Request {
@@ -76,6 +79,7 @@ impl Request {
             reruns: 0,
             pinned_ms: None,
             arrived: None,
+            waits: Waits::default(),
         }
     }
 
@@ -138,6 +142,11 @@ impl Request {
         Some(self.arrived.filter(|_| self.operation.kind.as_ref().is_some_and(yields))? + YIELD_AFTER)
     }
 
+    /// Gives `stage` the time since its last one ended.
+    pub(super) fn end_stage(&mut self, stage: Stage, now: Instant) {
+        self.waits.fill(stage, now - self.arrived.unwrap_or(now));
+    }
+
     /// Its size in the log.
     pub(super) fn bytes(&self) -> usize {
         self.evaluated.as_ref().map_or_else(|| self.operation.encoded_len(), |one| one.effect.encoded_len())
@@ -158,7 +167,7 @@ impl Request {
             Caller::Batched(waiter) => {
                 waiter.tell(result.map(|outcome| answer_of(&outcome)).or_else(|error| error.or_retry(Answer::Frozen)));
             }
-            Caller::Single { reply, .. } => drop(reply.send(result)),
+            Caller::Single { reply, .. } => drop(reply.send((result, self.waits))),
             Caller::Latch(_) => {}
         }
     }

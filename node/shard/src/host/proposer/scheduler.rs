@@ -24,6 +24,7 @@ use crate::evaluation::{self, Context, Effects, Evaluated, Evaluator, GROUP_OPER
 use crate::operation::{self, Kind, Obstacle, Operation, Outcome, blocked};
 use crate::program::checked_code;
 use crate::raft::ShardView;
+use crate::waits::{self, Stage};
 use crate::{Replica, offload};
 
 /// A request that is still behind a transaction's lock after this time is refused, and its caller retries.
@@ -155,13 +156,15 @@ impl<'a, R: Replica> Scheduler<'a, R> {
             // Before the locks are checked: a merge brings its locks before it changes the view.
             let (view, now) = (self.view(), Instant::now());
             let (entries, is_fenced, mut needs_fence) = (self.entries, matches!(self.fence, Fence::Applied(_)), false);
-            let granted = self.latches.grant(|request| {
+            let mut granted = self.latches.grant(|request| {
                 if request.must_read && !is_fenced {
                     needs_fence = true;
                     return Readiness::Blocked;
                 }
                 readiness(request, entries, now)
             });
+            let ended = granted.groups.iter_mut().flatten().chain(&mut granted.shared).chain(&mut granted.given_up);
+            ended.for_each(|request| request.end_stage(Stage::Latch, now));
             granted.given_up.into_iter().for_each(|request| request.reply(Ok(blocked(Obstacle::Locked))));
             granted.shared.into_iter().for_each(|request| self.start_blind(request));
             granted.groups.into_iter().for_each(|group| self.start_group(group, &view));
@@ -217,10 +220,15 @@ impl<'a, R: Replica> Scheduler<'a, R> {
         let (pinned_ms, writes) = (members.first().and_then(|request| request.pinned_ms), self.write_count());
         let now = Arc::new(move || if clock_ms == 0 { 0 } else { pinned_ms.unwrap_or_else(|| clock_ms.max(wall())) });
         self.evaluating += members.len();
-        self.running.push(Box::pin(async move {
+        self.running.push(Box::pin(waits::scope(async move {
             let effects = evaluator.evaluate(operations, range, term, now).await;
+            let (reads, evaluated_at) = (waits::current(), Instant::now());
+            for request in &mut members {
+                request.waits.append(reads.clone());
+                request.end_stage(Stage::Other, evaluated_at);
+            }
             Event::Evaluated(members, writes, effects)
-        }));
+        })));
     }
 
     fn write_count(&self) -> WriteCount {
@@ -349,8 +357,9 @@ impl<'a, R: Replica> Scheduler<'a, R> {
     pub(super) fn sweep(&mut self) {
         let now = Instant::now();
         self.next_yield = None;
-        for request in self.latches.take_waiting() {
+        for mut request in self.latches.take_waiting() {
             if request.is_abandoned() || request.yields_at().is_some_and(|at| at <= now) {
+                request.end_stage(Stage::Latch, now);
                 request.reply(Ok(blocked(Obstacle::Locked)));
             } else {
                 self.wait(request);

@@ -22,6 +22,7 @@ use crate::security::keys::authorized;
 use crate::service::kv::prime::primed;
 use crate::service::kv::read::answer;
 use crate::service::{consistency, deadline, limits};
+use crate::slow_log::Origin;
 
 /// The `thermocline.v1.Reads` service of a node in a replicated cluster.
 pub struct ReadsService(pub Arc<ShardPlane>);
@@ -32,13 +33,18 @@ impl Reads for ReadsService {
 
     async fn get_many(&self, request: Request<v1::GetManyRequest>) -> Result<Response<Self::GetManyStream>, Status> {
         let deadline = deadline::of(request.metadata());
+        let trace =
+            Origin::of(&request).trace("Reads/GetMany", request.get_ref().groups.iter().flat_map(|group| &group.keys));
         // A client sends the reads of a failed call singly, so the permitted ones still succeed.
         let groups = authorized(request)?.into_inner().groups;
         limits::at_most("groups", "keys", groups.iter().map(|group| group.keys.len().max(1)).sum(), MAX_GET_MANY_KEYS)?;
         // A task drives the call, because a response stream is not polled while its client reads nothing, and other calls queue
         // behind this one's confirmations. Every response has an outcome, so the channel has room for all of them.
         let (responses, received) = mpsc::channel(MAX_GET_MANY_KEYS);
-        let task = AbortOnDropHandle::new(tokio::spawn(serve(Arc::clone(&self.0), groups, deadline, responses)));
+        let plane = Arc::clone(&self.0);
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+            plane.local.metrics.slow_log.watch(trace, serve(&plane, groups, deadline, responses)).await
+        }));
         let responses = stream::unfold((received, task), |(mut received, task)| async move {
             Some((Ok(received.recv().await?), (received, task)))
         });
@@ -48,7 +54,7 @@ impl Reads for ReadsService {
 
 /// Returns the memory of the responses, which the task's handle keeps reserved until the stream is dropped.
 async fn serve(
-    plane: Arc<ShardPlane>,
+    plane: &ShardPlane,
     groups: Vec<v1::BatchGetRequest>,
     deadline: Option<Instant>,
     responses: mpsc::Sender<v1::GetManyResponse>,

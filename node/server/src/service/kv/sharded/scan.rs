@@ -23,6 +23,7 @@ use crate::metrics::RequestTimer;
 use crate::service::kv::scan::{Position, ScanStream, Sink, local, respond};
 use crate::service::limits::MAX_MESSAGE_BYTES;
 use crate::service::{Rejection, consistency, deadline};
+use crate::slow_log::Origin;
 
 /// What the parts of a scan share.
 struct Call {
@@ -40,8 +41,12 @@ impl ShardPlane {
         timer: RequestTimer,
     ) -> Result<Response<ScanStream>, Status> {
         let deadline = deadline::of(request.metadata());
-        let request = request.into_inner();
-        respond(self.local.scans.clone(), deadline, timer, move |sink| self.produce_scan(request, sink)).await
+        let trace = Origin::of(&request).trace_scan(&request.get_ref().start);
+        let (request, log) = (request.into_inner(), Arc::clone(&self.local.metrics.slow_log));
+        respond(self.local.scans.clone(), deadline, timer, move |sink| async move {
+            log.watch(trace, self.produce_scan(request, sink)).await
+        })
+        .await
     }
 
     async fn produce_scan(self: Arc<Self>, request: v1::ScanRequest, sink: Sink) -> Result<(), Status> {

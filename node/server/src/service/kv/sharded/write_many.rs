@@ -19,6 +19,7 @@ use crate::metrics::Rpc;
 use crate::security::{Caller, keys};
 use crate::service::kv::message_size;
 use crate::service::limits;
+use crate::slow_log::Origin;
 
 /// The shards of one call share a log sync, so their outcomes are usually microseconds apart. This leaves room for a second sync.
 const LINGER: Duration = Duration::from_millis(4);
@@ -30,6 +31,7 @@ impl ShardPlane {
     pub(in crate::service::kv) fn write_many(
         self: Arc<Self>,
         caller: Option<&Arc<Caller>>,
+        origin: &Origin,
         request: v1::WriteManyRequest,
     ) -> Result<Outcomes, Status> {
         limits::at_most("writes", "writes", request.writes.len(), limits::MAX_WRITES)?;
@@ -37,7 +39,7 @@ impl ShardPlane {
         let writes = (0..).zip(request.writes).map(|(index, v1::TimedWrite { write, within_ms })| {
             let write = write.unwrap_or_default();
             let deadline = (within_ms != 0).then(|| arrived + Duration::from_millis(within_ms.into()));
-            Arc::clone(&self).outcome_of(index, keys::check(caller, &write), write, deadline)
+            Arc::clone(&self).outcome_of(index, origin.clone(), keys::check(caller, &write), write, deadline)
         });
         let running: FuturesUnordered<_> = writes.collect();
         Ok(Box::pin(stream::unfold((running, Vec::new()), |(mut running, mut ready)| async move {
@@ -55,6 +57,7 @@ impl ShardPlane {
     async fn outcome_of(
         self: Arc<Self>,
         index: u32,
+        origin: Origin,
         permission: Result<(), Status>,
         write: v1::WriteRequest,
         deadline: Option<Instant>,
@@ -63,7 +66,10 @@ impl ShardPlane {
         let leads = |key: &Bytes| self.cluster.host.owner(key).is_some_and(|resident| resident.replica().leads());
         let forwarded_key = write.mutations.iter().find_map(key_of).filter(|key| !leads(key)).cloned();
         let result = match permission {
-            Ok(()) => self.write_batch(write, deadline, false).await,
+            Ok(()) => {
+                let trace = origin.trace_write("Kv/WriteMany", &write.mutations);
+                self.local.metrics.slow_log.watch(trace, self.write_batch(write, deadline, false)).await
+            }
             Err(denied) => Err(denied),
         };
         timer.finish(result.as_ref().err().map(Status::code));
