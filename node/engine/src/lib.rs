@@ -99,6 +99,8 @@ pub use limits::{
 pub use loss::Loss;
 pub use mover::{HintCursor, HintDeltas, HintSource, HintValues, HintsLeft, MoveStep, Moved};
 pub use options::{Durability, EngineOptions};
+#[doc(hidden)]
+pub use placement::{TierRule, TierRuleState};
 pub use quarantine::LostRange;
 pub use range::KeyRange;
 #[doc(hidden)]

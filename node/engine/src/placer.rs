@@ -11,8 +11,9 @@ use crate::error::Result;
 use crate::forecast::Forecaster;
 use crate::format::keys;
 use crate::heat::Heat;
-use crate::placement::{Occupancy, Resident, Rule, Surroundings, hash};
+use crate::placement::{Occupancy, Resident, Rule, Surroundings};
 use crate::policy::ValidPolicy;
+use crate::range::KeyRange;
 use crate::rocks::{FileFacts, last_level};
 use crate::row_cache::RowCache;
 use crate::storage::{Storage, TierState};
@@ -59,6 +60,14 @@ impl Placer {
             heat,
             live_records: AtomicU64::new(0),
         }
+    }
+
+    /// Whether a read that began in `epoch` finds no further live key from `tier` down, because its range is pinned above.
+    ///
+    /// Ask after the faster tiers were read or their iterators opened: a purge can drop a copy under a snapshot. A corrupt block may
+    /// have held copies too.
+    pub(crate) fn may_skip(&self, tier: usize, epoch: u64, range: impl FnOnce() -> KeyRange) -> bool {
+        self.heat.placement.rules.is_loaded_above(tier, epoch, range) && !self.storage.quarantine.has_grown()
     }
 
     /// Ages the read counts and sets the promotion threshold of every tier.
@@ -108,7 +117,7 @@ impl Placer {
                     break;
                 };
                 let size = (data_key.len() + value.len()) as u64;
-                sample.push((hash(keys::decode(data_key).unwrap_or(data_key)), size));
+                sample.push(self.heat.placement.resident(tier, keys::decode(data_key).unwrap_or(data_key), size));
                 bytes += size;
                 iterator.next();
             }

@@ -137,6 +137,11 @@ impl Quarantine {
         self.entries.load().iter().flat_map(|entries| entries.iter().map(|entry| entry.lost.clone())).collect()
     }
 
+    /// Whether any block may have been dropped since the store opened.
+    pub(crate) fn has_grown(&self) -> bool {
+        self.added_count.load(Ordering::SeqCst) > 0
+    }
+
     /// Call it before the read that it is to check.
     pub(crate) fn view(&self) -> QuarantineView<'_> {
         // In this order, a range that is being added is in one of the two.

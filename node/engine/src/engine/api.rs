@@ -239,6 +239,7 @@ impl Engine {
         storage.tiers[to].set_leaving(false);
         let moved = self.move_leased(&lease, request, to, pace);
         drop(lease);
+        self.components.placer.heat.placement.rules.recheck(&request.range);
         // Whoever had this moved wants the space, and may want to take the tier away.
         (0..to).for_each(|tier| mover.all_left_is_due(tier));
         mover.compact_due(moved)
@@ -263,7 +264,7 @@ impl Engine {
                     from,
                     to,
                     reason: MoveReason::Manual,
-                    keep: &|_, _| false,
+                    keep: &|key, _| placer.heat.placement.rules.bounds(key).is_pinned_above(to),
                     lookups: Lookups::Made,
                     pace,
                     cancel: request.cancel,
@@ -289,6 +290,7 @@ impl Engine {
         let _running = mover.control.run();
         let lease = locks.leases.acquire(&storage.database, &KeyRange::all(), Holder::Mover, PATIENCE)?;
         storage.tiers[index].set_leaving(true);
+        self.components.placer.heat.placement.rules.recheck(lease.range());
         let moved = mover.empty_tier(&lease, index, cancel).inspect_err(|_| storage.tiers[index].set_leaving(false))?;
         // A range operation need not wait for this: nothing of the content changes.
         drop(lease);
@@ -447,6 +449,8 @@ impl Components {
             Some(tier) => retained(answer, &input, tier, self.placer.heat.placement.count(tier, key)),
             None => answer,
         };
+        let ruled = placed_in.and_then(|tier| self.explain_rule(key, tier, &answer.class));
+        let answer = ruled.unwrap_or(answer);
         Ok(Explanation {
             copies,
             key_heat,

@@ -11,7 +11,7 @@ use rocksdb::statistics::Ticker;
 
 use super::Components;
 use crate::error::{EngineError, chain};
-use crate::mover::{run_evictor, run_merger, run_mover, run_promoter, run_reclaimer, run_sweep};
+use crate::mover::{run_enforcer, run_evictor, run_merger, run_mover, run_promoter, run_reclaimer, run_sweep};
 use crate::options::EngineOptions;
 use crate::read::held::run_spiller;
 use crate::read::part_readers::run_part_reader;
@@ -61,6 +61,7 @@ impl Background {
                 for number in 0..components.storage.database.parallelism {
                     threads.push(spawn("promoter", &components.mover, move |mover| run_promoter(mover, number == 0)));
                 }
+                threads.push(spawn("enforcer", &components.mover, run_enforcer));
                 threads.push(spawn("spiller", &components.reader, run_spiller));
             }
         }

@@ -20,6 +20,7 @@ mod profiles;
 mod reopen;
 mod replica_api;
 mod report;
+mod rules_api;
 mod scrub_api;
 pub(crate) mod transaction;
 

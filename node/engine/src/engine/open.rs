@@ -66,6 +66,7 @@ impl Engine {
         folder_locks.extend(plan::lock_tiers(&plan)?);
         let components = Arc::new(open_components(&options, tuning, environment, plan, policy, folder_locks)?);
         components.mover.recover()?;
+        components.recover_rules()?;
         components.storage.database.set_stall_triggers(true)?;
         components.storage.space.refresh();
         components.placer.tune_placement();

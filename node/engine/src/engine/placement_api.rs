@@ -117,6 +117,7 @@ impl Engine {
     pub fn place(&self) -> Result<Moved> {
         let Components { storage, placer, mover, .. } = &*self.components;
         let mut moved = mover.promote_queued()?;
+        moved += mover.enforce_rules()?;
         for tier in 0..storage.tiers.len() - 1 {
             while let Step::Evicted(step) = mover.evict_once(tier)? {
                 moved += step;

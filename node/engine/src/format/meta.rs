@@ -10,6 +10,7 @@
 //! 0x06                       the last tier that has no tombstones, its id, 8 bytes big-endian
 //! 0x07                       empty: the record that a sync of the log puts above the mark of what was synced
 //! 0x08 sequence (8, BE) hash a range whose space is to be reclaimed, JSON (mover::dead_ranges)
+//! 0x09                       the tier rules, JSON (placement::TierRule)
 //! 0x10 ...                   records of the caller (replicas), given as they are
 //! ```
 
@@ -31,6 +32,8 @@ pub(crate) const SWEPT_TIER: &[u8] = &[0x06];
 pub(crate) const SYNCED: &[u8] = &[0x07];
 /// The first byte of the key of a range whose space is to be reclaimed.
 pub(crate) const DEAD_RANGE: u8 = 0x08;
+/// The tier rules that were last set.
+pub(crate) const TIER_RULES: &[u8] = &[0x09];
 /// What a caller's record's key begins with.
 pub(crate) const CALLER: u8 = 0x10;
 

@@ -27,8 +27,8 @@ const READS_PER_FALSE_POSITIVE: u64 = 16;
 impl Mover {
     /// A lease on the bulk changes, if the slowest tier can take them and no move holds their range.
     pub(crate) fn lease_bypass(&self, changes: &[RecordChange], bulk: &[usize]) -> Option<RangeLease> {
-        let keys = bulk.iter().filter_map(|position| changes.get(*position)).map(|change| &change.key);
-        let range = KeyRange::single(keys.clone().min()?).hull(&KeyRange::single(keys.max()?));
+        let mut keys = bulk.iter().filter_map(|position| changes.get(*position)).map(|change| &change.key);
+        let range = KeyRange::single(keys.clone().min()?).hull(&KeyRange::single(keys.clone().max()?));
         let slowest = self.storage.tiers.len() - 1;
         let (_, room) = self.capacity.eviction_target(slowest.checked_sub(1)?)?;
         if self.placer.policy.load().paused
@@ -39,6 +39,10 @@ impl Mover {
             return None;
         }
         let lease = self.locks.leases.acquire(&self.storage.database, &range, Holder::Mover, Duration::ZERO).ok()?;
+        // Under the lease, which the load of a newer pin waits for.
+        if keys.any(|key| self.placer.heat.placement.rules.bounds(key).pin.is_some()) {
+            return None;
+        }
         // The tier may have been emptied just before the lease.
         (self.storage.accepts_moves(slowest) && self.close_abandoned().is_ok()).then_some(lease)
     }

@@ -6,8 +6,9 @@
 //! that the faster tier shadows. A large eviction drops its records in a compaction instead ([`purge`]). Upward moves copy and
 //! leave the source.
 //!
-//! Four kinds of threads use the protocol: the [`promoter`] copies up what reads admitted, an evictor for each tier ([`evict`])
-//! keeps it within its size, the reclaimer ([`reclaim`]) frees superseded records, and the [`worker`] demotes by age.
+//! Five kinds of threads use the protocol: the [`promoter`] copies up what reads admitted, an evictor for each tier ([`evict`])
+//! keeps it within its size, the reclaimer ([`reclaim`]) frees superseded records, the [`worker`] demotes by age, and the
+//! enforcer ([`enforce`]) carries out tier rules.
 
 #[cfg(test)]
 mod backlog_test;
@@ -21,6 +22,7 @@ mod dead_ranges;
 mod deletes;
 mod demote;
 mod empty;
+mod enforce;
 mod evict;
 mod follow;
 mod hand;
@@ -31,6 +33,7 @@ mod merger;
 mod mix;
 #[cfg(test)]
 mod order_test;
+mod pins;
 mod progress;
 mod promote;
 mod promoter;
@@ -52,6 +55,7 @@ mod traffic;
 mod worker;
 
 pub(crate) use demote::{Demotion, Lookups};
+pub(crate) use enforce::run_enforcer;
 pub(crate) use evict::{Step, run_evictor};
 pub use follow::{HintCursor, HintDeltas, HintSource, HintsLeft};
 pub use hint_values::HintValues;

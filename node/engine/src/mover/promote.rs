@@ -18,7 +18,7 @@ use crate::stripes::{Sequence, StripeIndex, Stripes};
 use crate::value::Found;
 
 /// Keys copied up under their stripes at a time.
-const GROUP: usize = 64;
+pub(super) const GROUP: usize = 64;
 
 /// An upward move of a range.
 pub(crate) struct Promotion<'a> {
@@ -201,7 +201,7 @@ impl Mover {
     }
 
     /// Copies records between slower tiers; the lease keeps everybody else out of both.
-    fn raise_between(
+    pub(super) fn raise_between(
         &self,
         lease: &RangeLease,
         to: usize,

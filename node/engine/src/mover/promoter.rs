@@ -53,6 +53,7 @@ impl Mover {
 
     /// Copies records to their tiers. A record for a tier without room is dropped: its next read offers it again.
     pub(super) fn promote_admitted(&self, mut records: Vec<Admitted>) -> Result<Moved> {
+        records.retain(|record| record.to >= self.placer.heat.placement.rules.bounds(&record.key).fastest);
         // The latest offer of a key wins: a write may have invalidated an earlier one.
         records.reverse();
         records.sort_by(|one, other| (one.to, &one.key).cmp(&(other.to, &other.key)));

@@ -80,6 +80,42 @@ impl Unreclaimed {
     }
 }
 
+/// Paces the passes over the expedited ranges.
+#[derive(Default)]
+struct Expedited {
+    due_at: Duration,
+    /// The ranges, and the store's count of writes, at the last complete pass.
+    covered: (Vec<KeyRange>, u64),
+}
+
+impl Expedited {
+    fn run_if_due(&mut self, mover: &Mover) {
+        let clock = &*mover.storage.environment.clock;
+        let started = clock.monotonic();
+        if started < self.due_at {
+            return;
+        }
+        let wanted = (mover.control.expedited.lock().clone(), mover.storage.stats.changes());
+        if wanted.0.is_empty() || wanted == self.covered {
+            return;
+        }
+        let mut pass = Reclaimer { is_eager: true, ..Reclaimer::new(mover) };
+        let slowest = mover.storage.tiers.len() - 1;
+        let walked = (0..slowest.max(1)).try_for_each(|tier| pass.walk(tier, &wanted.0));
+        let mut rest = (pass.read_for * REST).clamp(AFTER_PAUSE, LONGEST_REST);
+        match walked.and_then(|()| pass.compact_deletes(slowest)) {
+            Ok(()) if !pass.skipped && !pass.lacked_space => self.covered = wanted,
+            Ok(()) | Err(EngineError::Cancelled | EngineError::StorageFailed { .. }) => {}
+            Err(error) => {
+                tracing::warn!(error = %chain(&error), "cannot reclaim space under a prefix that is over its quota");
+                rest = AFTER_WRITES;
+            }
+        }
+        let now = clock.monotonic();
+        self.due_at = now + rest.max(now.saturating_sub(started));
+    }
+}
+
 /// Runs until the store closes.
 pub(crate) fn run_reclaimer(mover: &Mover) {
     let clock = &*mover.storage.environment.clock;
@@ -89,9 +125,11 @@ pub(crate) fn run_reclaimer(mover: &Mover) {
     let mut passed_at = clock.monotonic();
     let mut unreclaimed = Unreclaimed { first_at: passed_at, last_at: passed_at };
     let mut rest = AFTER_PAUSE;
+    let mut expedited = Expedited::default();
     let mut queue_due_at = clock.monotonic() + AFTER_PAUSE;
     while !mover.storage.is_closing() {
         clock.sleep(LOOK_EVERY);
+        expedited.run_if_due(mover);
         if clock.monotonic() >= queue_due_at {
             let pause = drain_queue(mover);
             queue_due_at = clock.monotonic() + pause;
@@ -164,6 +202,8 @@ pub(crate) struct Reclaimer<'a> {
     skipped: bool,
     /// Whether a compaction was left out because its device is full.
     lacked_space: bool,
+    /// Whether any tombstone is worth rewriting up to [`COMPACT_BYTES`].
+    is_eager: bool,
     census: Census,
 }
 
@@ -175,6 +215,7 @@ impl<'a> Reclaimer<'a> {
             read_for: Duration::ZERO,
             skipped: false,
             lacked_space: false,
+            is_eager: false,
             census: Census {
                 at_start: mover.storage.stats.changed_records(),
                 values: 0,
@@ -292,6 +333,12 @@ impl<'a> Reclaimer<'a> {
     fn superseding(&self, tier: usize, records: &[Candidate], densities: &[f64]) -> Result<Option<KeyRange>> {
         let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(None) };
         let span = KeyRange::single(first.user_key()).hull(&KeyRange::single(last.user_key()));
+        if self.is_eager
+            && records.iter().any(|record| record.kind == RecordKind::Tombstone)
+            && self.mover.storage.tier_bytes(&span)?.iter().sum::<u64>() <= COMPACT_BYTES
+        {
+            return Ok(Some(span));
+        }
         for (lower, density) in densities.iter().enumerate().skip(tier + 1) {
             let stored = self.stored_bytes(lower, &span)?;
             let enough = stored as f64 * density * DEAD_SHARE;

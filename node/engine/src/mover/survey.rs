@@ -37,9 +37,22 @@ impl Mover {
                 rates.set_stored_bytes(range.heat.range.start(), range.bytes.iter().sum());
             }
         });
+        self.discount_pinned(&mut ranges);
         let slowest = self.storage.tiers.len() - 1;
         let placed = |heat| KeyInput { tier: self.last_seen_in(&heat).unwrap_or(slowest), heat, moved_ago: None };
         Ok((ranges, keys.into_iter().map(placed).collect()))
+    }
+
+    /// Pinned records are never cold. Their demotions would use up the budget of every evaluation.
+    fn discount_pinned(&self, ranges: &mut [RangeInput]) {
+        let table = self.placer.heat.placement.rules.table();
+        for RangeInput { heat, bytes, .. } in ranges.iter_mut().take_while(|_| !table.rules.is_empty()) {
+            for (tier, bytes) in bytes.iter_mut().enumerate().take(self.storage.tiers.len() - 1) {
+                let parts = table.demotable(&heat.range, tier, tier + 1);
+                let unpinned: u64 = parts.iter().map(|(part, _)| self.estimate(tier, part)).sum();
+                *bytes = unpinned.min(*bytes);
+            }
+        }
     }
 
     /// Estimates include deleted records. Uncorrected, they would have every evaluation of an idle store scan those again.

@@ -39,6 +39,10 @@ const PATIENCE: Duration = Duration::from_millis(100);
 pub(crate) struct MoverControl {
     /// One classification at a time.
     classifying: Mutex<()>,
+    /// One turn over the tier rules at a time.
+    pub(super) enforcing: Mutex<()>,
+    /// The ranges in which the reclaimer waits neither for a pause nor for many deletes.
+    pub(crate) expedited: Mutex<Vec<KeyRange>>,
     running: AtomicU64,
     pub(crate) frozen: AtomicBool,
     /// Until a leader has sent placement hints, heat digests decide what a follower promotes.
@@ -202,25 +206,29 @@ impl Mover {
         let ColdRange { ref range, from, to, ref keep, bytes } = *cold;
         let _running = self.control.run();
         let (tier_bytes, is_empty) = (self.storage.database.tier_bytes(from), AtomicBool::new(true));
-        let stays = |key: &[u8], kind| {
-            is_empty.store(false, Ordering::Relaxed);
-            kind != RecordKind::Tombstone
-                && (self.placer.heat.placement.retains(from, key)
-                    || keep.binary_search_by_key(&key, Vec::as_slice).is_ok())
-        };
-        let demotion = Demotion {
-            from,
-            to,
-            reason: MoveReason::Demote,
-            keep: &stays,
-            lookups: Lookups::Made,
-            pace: self.policy_pace(),
-            cancel: &Cancel::default(),
-            progress: &|_| {},
-            enough: bytes,
-        };
-        let moved = self.demote(&self.lease_into(to, range)?, &demotion);
-        let moved = self.compact_due(moved)?;
+        let (rules, mut moved) = (&self.placer.heat.placement.rules, Moved::default());
+        for (part, to) in rules.table().demotable(range, from, to) {
+            let stays = |key: &[u8], kind| {
+                is_empty.store(false, Ordering::Relaxed);
+                kind != RecordKind::Tombstone
+                    && (rules.bounds(key).is_pinned_above(to)
+                        || self.placer.heat.placement.retains(from, key)
+                        || keep.binary_search_by_key(&key, Vec::as_slice).is_ok())
+            };
+            let demotion = Demotion {
+                from,
+                to,
+                reason: MoveReason::Demote,
+                keep: &stays,
+                lookups: Lookups::Made,
+                pace: self.policy_pace(),
+                cancel: &Cancel::default(),
+                progress: &|_| {},
+                enough: bytes,
+            };
+            let demoted = self.demote(&self.lease_into(to, &part)?, &demotion);
+            moved += self.compact_due(demoted)?;
+        }
         if is_empty.into_inner() {
             self.control.empty.lock().insert((from, range.clone()), tier_bytes);
         }

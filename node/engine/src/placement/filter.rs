@@ -55,8 +55,8 @@ pub(crate) struct Surroundings {
     pub(crate) reads: u64,
 }
 
-/// A record of a tier's sample: its key's hash and its size.
-pub(crate) type Resident = (u64, u64);
+/// A record of a tier's sample: its key's hash, its size, and the priority that a tier rule gives it.
+pub(crate) type Resident = (u64, u64, Option<u8>);
 
 /// What the counts cover. Halved with them.
 #[derive(Debug, Default)]
@@ -220,7 +220,9 @@ impl Filter {
     /// The bytes of the sampled residents, by their current priorities.
     pub(super) fn residents(&self) -> Histogram {
         let mut histogram = Histogram::default();
-        self.residents.lock().iter().for_each(|(hash, bytes)| histogram.add(self.priority(*hash), *bytes));
+        for (hash, bytes, ruled) in self.residents.lock().iter() {
+            histogram.add(ruled.unwrap_or_else(|| self.priority(*hash)), *bytes);
+        }
         histogram
     }
 
@@ -258,7 +260,9 @@ impl Filter {
     fn victims(&self, around: &Surroundings) -> Vec<u64> {
         let Some(share) = around.evicted_share else { return Vec::new() };
         let cutoff = self.residents().cutoff(share);
-        self.residents.lock().iter().map(|(hash, _)| *hash).filter(|hash| self.priority(*hash) < cutoff).collect()
+        let residents = self.residents.lock();
+        let by_heat = residents.iter().filter(|(_, _, ruled)| ruled.is_none()).map(|(hash, ..)| *hash);
+        by_heat.filter(|hash| self.priority(*hash) < cutoff).collect()
     }
 
     fn age_bonuses(&self, window: &mut Window, new: Traffic) {

@@ -10,6 +10,7 @@
 //! - [`rule`]: the bounds that the policy sets. [`occupancy`]: when a tier evicts, and when writers wait for it.
 //! - [`queue`]: admitted records on their way to the promoter. [`hints`]: a leader's hot keys on their way to a follower.
 //! - [`hot_keys`]: the keys that became hot since the last hints.
+//! - [`tier_rules`]: key ranges whose tiers are bounded, whatever their heat.
 
 mod admission;
 mod eviction;
@@ -26,6 +27,7 @@ mod scanned;
 #[cfg(test)]
 mod simulation_test;
 mod sketch;
+mod tier_rules;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -45,6 +47,8 @@ pub(crate) use queue::{Admitted, PromotionQueue, TierRead};
 pub(crate) use rule::Rule;
 pub(crate) use scanned::ScannedKeys;
 pub(crate) use sketch::MAX_COUNT;
+pub(crate) use tier_rules::{ActiveRule, Bounds, Pending, RuleTable, TierRules};
+pub use tier_rules::{TierRule, TierRuleState};
 
 /// The sketches take at most this part of the memory ...
 const MEMORY_SHARE: u64 = 12;
@@ -64,6 +68,7 @@ pub(crate) struct Placement {
     filters: Vec<Filter>,
     pub(crate) queue: PromotionQueue,
     pub(crate) hot_keys: HotKeys,
+    pub(crate) rules: TierRules,
 }
 
 pub(crate) fn hash(key: &[u8]) -> u64 {
@@ -86,6 +91,7 @@ impl Placement {
             filters: faster.iter().enumerate().map(filter).collect(),
             queue: PromotionQueue::new(queue_bytes as usize),
             hot_keys: HotKeys::new(queue_bytes as usize),
+            rules: TierRules::default(),
         }
     }
 
@@ -97,7 +103,7 @@ impl Placement {
         if !is_below || fastest.admits(before + 1) {
             self.incremented(0, key, before);
         }
-        is_admitted
+        is_admitted && self.rules.bounds(key).fastest == 0
     }
 
     /// The count of a record in `tier` grew from `before`.
@@ -126,8 +132,9 @@ impl Placement {
             self.incremented(source, key, own.hit(hash));
         }
         let bytes = (key.len() + value_bytes) as u64;
+        let fastest = if source == 0 { 0 } else { self.rules.bounds(key).fastest };
         let mut to = None;
-        for (tier, filter) in self.filters.iter().enumerate().take(source).rev() {
+        for (tier, filter) in self.filters.iter().enumerate().take(source).skip(fastest).rev() {
             if filter.miss(hash, bytes) {
                 to = Some(tier);
             }
@@ -186,6 +193,13 @@ impl Placement {
     /// Whether a key is read often enough to stay in `tier` when its range is demoted by age.
     pub(crate) fn retains(&self, tier: usize, key: &[u8]) -> bool {
         self.filters.get(tier).is_some_and(|filter| filter.retains(hash(key)))
+    }
+
+    /// A record for the sample of a tier. To an eviction, a pinned one is as hot as can be.
+    pub(crate) fn resident(&self, tier: usize, key: &[u8], bytes: u64) -> Resident {
+        let bounds = self.rules.bounds(key);
+        let ruled = if tier < bounds.fastest { Some(0) } else { (bounds.pin == Some(tier)).then_some(MAX_COUNT) };
+        (hash(key), bytes, ruled)
     }
 
     /// Replaces the sample of a tier's records.

@@ -20,6 +20,8 @@ const LEAST_HEADROOM: f64 = 0.05;
 const FLOOD_SHARE: f64 = 0.3;
 /// Hot records may always fill this share of the low watermark.
 const ALWAYS_KEPT: f64 = 0.8;
+/// Pins get at most this share of the capacity.
+const PINNED_SHARE: f64 = 0.5;
 /// The share of the capacity under the limit that promotions leave to writers.
 const WRITERS_RESERVE: f64 = 0.01;
 /// A tier counts as having no room for promotions from this share of its low mark on.
@@ -79,6 +81,11 @@ impl Occupancy {
     /// The bytes of hot records that the tier keeps. Compactions that lower the marks for a moment must not evict them.
     pub(crate) fn kept_bytes(&self) -> u64 {
         self.low_mark().max(self.share(self.low_watermark * ALWAYS_KEPT))
+    }
+
+    /// The bytes that pins may hold. Evictions must be able to reach the low watermark without them.
+    pub(crate) fn pin_budget(&self) -> u64 {
+        self.share(PINNED_SHARE.min(self.low_watermark * ALWAYS_KEPT))
     }
 
     /// The bytes that the tier can still take.

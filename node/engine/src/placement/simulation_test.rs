@@ -72,7 +72,8 @@ impl Store {
             records: KEYS,
             reads: self.minutes * READS_PER_MINUTE,
         };
-        self.placement.set_residents(0, self.fast.iter().step_by(4).map(|key| (hash(key), RECORD_BYTES)).collect());
+        self.placement
+            .set_residents(0, self.fast.iter().step_by(4).map(|key| (hash(key), RECORD_BYTES, None)).collect());
         self.placement.tune(0, &around, Duration::from_secs(60 * self.minutes));
     }
 

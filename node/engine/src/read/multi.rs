@@ -9,6 +9,7 @@ use crate::error::Result;
 use crate::format::keys;
 use crate::format::record::{self, RecordKind};
 use crate::limits::MAX_VALUE_BYTES;
+use crate::range::KeyRange;
 use crate::row_cache::BeforeRead;
 use crate::value::{Found, Record};
 
@@ -103,6 +104,7 @@ impl Reader {
             }
         });
         let quarantine = self.storage.quarantine.view();
+        let epoch = self.placer.heat.placement.rules.epoch();
         for tier in 0..self.storage.database.tier_count() {
             if wanted.is_empty() {
                 break;
@@ -112,6 +114,10 @@ impl Reader {
             let mut left = Vec::new();
             for want in wanted {
                 match found.next().flatten() {
+                    None if self.placer.may_skip(tier + 1, epoch, || KeyRange::single(want.key())) => {
+                        quarantine.check(want.key(), None)?;
+                        answers.push((want.position, None));
+                    }
                     None => left.push(want),
                     Some(found) => {
                         quarantine.check(want.key(), Some(found.version))?;

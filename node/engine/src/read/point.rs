@@ -12,6 +12,7 @@ use crate::format::attributes::Attributes;
 use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::placement::{Admitted, TierRead};
+use crate::range::KeyRange;
 use crate::row_cache::BeforeRead;
 use crate::storage::probe::{ALL_TIERS, Probe};
 use crate::value::{Found, Record};
@@ -180,7 +181,12 @@ impl Reader {
             return Ok(Probe::Ready(Some(Found { tier: 0, kind, version, attributes: Attributes::NONE, value })));
         }
         let data_key = keys::encode(key);
+        let epoch = self.placer.heat.placement.rules.epoch();
         self.storage.descend(key, &self.storage.quarantine.view(), |tier| {
+            // Uncounted reads serve writes and repairs, which need tombstones too.
+            if count && self.placer.may_skip(tier, epoch, || KeyRange::single(key)) {
+                return Ok(Probe::Ready(None));
+            }
             let reach = if admit(tier) { ALL_TIERS } else { 0 };
             let timer = count.then(|| self.storage.stats.tier_timer(&self.storage.environment));
             let options =

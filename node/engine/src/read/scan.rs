@@ -94,6 +94,8 @@ pub struct Snapshot<'a> {
     taken: Duration,
     /// The write stamp from just before it was taken.
     stamp: u64,
+    /// The epoch of the tier rules from then.
+    epoch: u64,
 }
 
 /// Records of a range in order.
@@ -134,6 +136,7 @@ impl Reader {
         Ok(Snapshot {
             reader: self,
             stamp,
+            epoch: self.placer.heat.placement.rules.epoch(),
             quarantine: self.storage.quarantine.view(),
             snapshot: None,
             taken: self.storage.environment.clock.monotonic(),
@@ -167,6 +170,9 @@ impl<'a> Snapshot<'a> {
     fn probe_tiers(&self, key: &[u8], reach: usize) -> Result<Probe<Option<Record>>> {
         let data_key = keys::encode(key);
         let probe = self.reader.storage.descend(key, &self.quarantine, |tier| {
+            if self.reader.placer.may_skip(tier, self.epoch, || KeyRange::single(key)) {
+                return Ok(Probe::Ready(None));
+            }
             let mut options = read_options(tier, reach);
             self.bind(&mut options);
             self.reader.storage.probe_tier(tier, &data_key, &options, reach)
@@ -264,7 +270,12 @@ impl<'a> Snapshot<'a> {
 
     /// A merge that may read the devices of the first `devices` tiers.
     fn merge_within(&self, range: &KeyRange, reverse: bool, reach: Reach, devices: usize) -> TierMerge<'a> {
-        let iterators = (0..self.reader.storage.tiers.len()).map(|tier| self.iterator(tier, range, reach, devices));
+        // Exports, hashes and repairs read every tier, whatever is pinned.
+        let is_for_user = matches!(reach, Reach::Scan | Reach::Short | Reach::Page);
+        let is_needed =
+            |tier: &usize| !(is_for_user && self.reader.placer.may_skip(*tier, self.epoch, || range.clone()));
+        let tiers = (0..self.reader.storage.tiers.len()).take_while(is_needed);
+        let iterators = tiers.map(|tier| self.iterator(tier, range, reach, devices));
         TierMerge::new(iterators.collect(), reverse, Barrier::new(self.quarantine.clone(), range, reverse))
     }
 

@@ -82,6 +82,7 @@ impl Replicas {
     fn install_fenced(&self, lease: &RangeLease, staged: &StagedExport, meta_records: &[CallerRecord]) -> Result<()> {
         let (range, manifest) = (lease.range(), &staged.manifest);
         let (start, end) = keys::bounds(range);
+        self.placer.heat.placement.rules.recheck(range);
         self.storage.buffered.flush(&self.storage.database)?;
         self.mover.journal(lease.generation(), &JournalEntry::Installing { range: range.clone() }, true)?;
         self.storage.environment.pass(CrashPoint::InstallJournaled)?;

@@ -35,6 +35,7 @@ impl Replicas {
         if let Some(lease) = lease {
             let _loading = self.locks.loading.raise(&self.locks.stripes, &range, "loaded");
             self.watches.note_range(&range);
+            self.placer.heat.placement.rules.recheck(&range);
             self.writer.loads.note_range(&range, version);
             let loaded =
                 (1..by_tier.len()).try_for_each(|tier| self.load_slower(&lease, tier, &by_tier[tier], version));
@@ -73,7 +74,10 @@ impl Replicas {
             let found = if is_vacant { None } else { self.reader.find(&record.key)? };
             let tier = match found {
                 Some(found) if found.kind != RecordKind::Tombstone => continue,
-                None if lease.is_some() => nearest_with_room(&room, self.storage.tier_for_rank(record.rank), bytes),
+                None if lease.is_some() => {
+                    let bounds = self.placer.heat.placement.rules.bounds(&record.key);
+                    nearest_with_room(&room, bounds.nearest(self.storage.tier_for_rank(record.rank)), bytes)
+                }
                 _ => 0,
             };
             room[tier] = room[tier].saturating_sub(bytes);

@@ -31,6 +31,7 @@ mod relief;
 mod reserves;
 mod smoke;
 mod support;
+mod tier_rules;
 mod tiering;
 mod tuning;
 mod versions;

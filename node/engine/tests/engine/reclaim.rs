@@ -60,6 +60,23 @@ fn a_few_scattered_deletes_do_not_rewrite_a_slow_tier() {
     assert_eq!(value(&engine, &hashed(0)), None);
 }
 
+#[test]
+fn a_few_deletes_in_an_expedited_range_free_their_space_under_writes() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &SIZES);
+    fill(&engine, hashed, 0..4000);
+    move_all(&engine, "cold");
+    let in_cold = || engine.range_size(&KeyRange::all()).unwrap().tier_bytes[2];
+    let before = in_cold();
+    (0..200).for_each(|number| _ = engine.delete(&hashed(number), Durability::Wal).unwrap());
+    engine.expedite_reclaim(vec![KeyRange::all()]);
+    eventually("the slowest tier shrinks", || {
+        put(&engine, b"neighbour", b"1");
+        in_cold() < before / 100 * 97
+    });
+    assert_eq!([199, 200].map(|number| value(&engine, &hashed(number))), [None, Some(value_of(200))]);
+}
+
 fn keys(engine: &Engine) -> u64 {
     engine.stats().tiers.iter().map(|tier| tier.keys).sum()
 }

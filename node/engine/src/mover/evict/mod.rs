@@ -8,6 +8,7 @@
 mod pacing;
 mod plan;
 
+use std::sync::Once;
 use std::time::Duration;
 
 use self::plan::Plan;
@@ -169,6 +170,7 @@ impl Evictor {
         {
             return Ok(Step::Idle);
         }
+        mover.fit_pins(self.tier, false);
         let Some(plan) = self.plan(mover, occupancy, is_flooded)? else {
             self.declined_at = Some(occupancy.used);
             return Ok(Step::Idle);
@@ -277,12 +279,21 @@ impl Evictor {
         // A segment that cannot be moved is left for the next turn: it must not stop the hand.
         self.hand = plan.segment.end().unwrap_or_default().to_vec();
         let lease = self.lease(mover, to, &plan.segment)?;
+        let (placement, breaks_pin) = (&mover.placer.heat.placement, Once::new());
+        // A pin gives way to writes if the store is full, or if its own tier is full and is skipped.
+        let is_full = plan.to.is_none() && mover.capacity.occupancy(from).room() == 0;
         // Copies and tombstones need no room below.
         let keep = |key: &[u8], kind: RecordKind| match kind {
             RecordKind::Tombstone => false,
             RecordKind::Value if plan.to.is_none() => true,
             RecordKind::Value | RecordKind::CleanCopy => {
-                mover.placer.heat.placement.priority(from, key) >= plan.eviction.cutoff
+                let bounds = placement.rules.bounds(key);
+                let stays = (bounds.pin == Some(from) && !is_full)
+                    || (from >= bounds.fastest && placement.priority(from, key) >= plan.eviction.cutoff);
+                if !stays && bounds.pin.is_some_and(|pin| (from..to).contains(&pin)) {
+                    breaks_pin.call_once(|| placement.rules.recheck_pins_above(to, &plan.segment));
+                }
+                stays
             }
         };
         let demotion = Demotion {

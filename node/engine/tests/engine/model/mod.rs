@@ -1,5 +1,6 @@
 //! Random sequences of every public operation against a map in memory, for stores of one to four tiers.
 
+mod rules;
 mod run;
 
 use std::collections::BTreeMap;
@@ -353,6 +354,12 @@ fn every_operation_leaves_what_a_map_in_memory_has(tiers: usize) {
 
 /// A run that begins with so many tiers; `next` says how many there are in the session that follows, one more or less at most.
 fn run_of_every_operation(name: &str, tiers: usize, next: &mut dyn FnMut(&mut Run) -> usize) {
+    run_of_steps(name, tiers, next, step);
+}
+
+type Step = for<'a> fn(&mut Run, &'a Engine, &mut Vec<(Snapshot<'a>, Records)>);
+
+fn run_of_steps(name: &str, tiers: usize, next: &mut dyn FnMut(&mut Run) -> usize, step: Step) {
     let (seed, random) = seed(name);
     let folder = tempfile::tempdir().unwrap();
     let mut run = Run {
