@@ -93,6 +93,9 @@ test-leases: bootstrap ### Linearizability with leader leases under faults and c
 test-valkey: bootstrap ### Compare Redis replies with Valkey's, and import from it (VALKEY_SEEDS=100)
 	@VALKEY_SEEDS=$${VALKEY_SEEDS:-100} scripts/test -E '$(call cluster_tests,structures)' $(ARGS)
 
+test-prefixes: bootstrap ### Rules by prefix: pins under floods, moves and failovers, quotas, and rules that cannot be followed
+	@scripts/test -E '$(call cluster_tests,prefixes)' $(ARGS)
+
 test-chain: bootstrap ### The chain example under leader kills, with generated blocks or those of a file (FILE=blocks.csv.xz)
 	@$(if $(FILE),CHAIN_FILE="$$(realpath -- "$(FILE)")" scripts/test --suite manual --no-capture,scripts/test) -E '$(call cluster_tests,chain)'
 

@@ -29,7 +29,7 @@
 //! | refused before it began: RESOURCE_EXHAUSTED | wait | wait | wait |
 //! | connection broke after sending; UNAVAILABLE, CANCELLED, DEADLINE_EXCEEDED (an attempt's time too) | elsewhere | elsewhere, unsure | elsewhere, unsure |
 //! | ABORTED (the session has expired), INTERNAL, UNKNOWN | refused | outcome unknown | outcome unknown |
-//! | any other answer | refused | refused | outcome unknown |
+//! | an exceeded quota, any other answer | refused | refused | outcome unknown |
 //!
 //! This goes on until the call's deadline, and for a write no longer than shards remember it ([`time_in_shards`]). Then an unsure write
 //! ends as outcome unknown, and anything else has done nothing.

@@ -107,6 +107,10 @@ documented! {
         ScalingLimited,
         /// No node reports that its filters and indexes have outgrown its memory. Absent from a cluster or pool until one does.
         FiltersFit,
+        /// All nodes keep the tier bounds of the policy's `spec.prefixes`. Absent without rules.
+        PrefixesPlaced,
+        /// No prefix rule of the policy is over its `maxSize`. Absent without rules.
+        WithinQuota,
     }
 }
 
@@ -122,6 +126,18 @@ documented! {
         CannotExpand,
         /// Cold reads also read filters and indexes from the device. The message gives the memory that avoids this.
         FiltersExceedMemory,
+        /// All nodes have applied the prefix rules.
+        RulesApplied,
+        /// A node has not confirmed the prefix rules, or is still promoting pinned records.
+        RulesPending,
+        /// A prefix rule is ignored, for example because an earlier one has its prefix.
+        RuleConflict,
+        /// A node lacks a rule's tier, or `fastestTier` is slower than `slowestTier`. The quota still applies.
+        InvalidTier,
+        /// Pinned records exceed half of a node's tier, so a rule's records are placed by heat.
+        DoesNotFit,
+        /// Writes that add data under a prefix are refused.
+        QuotaExceeded,
     }
 }
 

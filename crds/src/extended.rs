@@ -1,4 +1,4 @@
-//! Adds `spec` fields to a released kind, whose Rust type is exhaustive.
+//! Adds `spec` and `status` fields to a released kind, whose Rust type is exhaustive.
 //!
 //! In manifests and on the API server they are ordinary fields. In memory they are JSON in an annotation, which is never written out.
 
@@ -19,15 +19,22 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
-use crate::v1alpha1::{ClusterExtensions, PoolExtensions, StorageCluster, StoragePool};
+use crate::v1alpha1::{
+    ClusterExtensions, MigrationPolicy, PolicyExtensions, PoolExtensions, StorageCluster, StoragePool,
+};
 
 /// It has a blank, so no API server accepts it as a real annotation.
 const ANNOTATION: &str = "spec extensions";
+const STATUS_ANNOTATION: &str = "status extensions";
 
 /// A kind whose `spec` has more fields than its Rust type.
 pub trait Extensible: Resource<DynamicType = ()> + Clone + Serialize + DeserializeOwned {
     /// The further fields.
     type Extensions: Default + PartialEq + Serialize + DeserializeOwned + JsonSchema;
+
+    /// The names of the further fields of `status`.
+    #[doc(hidden)]
+    const STATUS_FIELDS: &'static [&'static str] = &[];
 
     /// The further fields of an object that was read as an [`Extended`] or an [`Object`](crate::Object).
     fn extensions(&self) -> Self::Extensions {
@@ -41,6 +48,12 @@ impl Extensible for StorageCluster {
 
 impl Extensible for StoragePool {
     type Extensions = PoolExtensions;
+}
+
+impl Extensible for MigrationPolicy {
+    type Extensions = PolicyExtensions;
+
+    const STATUS_FIELDS: &'static [&'static str] = &["prefixes"];
 }
 
 /// An object that keeps its further fields when it is read and written.
@@ -68,8 +81,22 @@ impl<K> Deref for Extended<K> {
     }
 }
 
-fn strip(metadata: &mut ObjectMeta) -> Option<String> {
-    let json = metadata.annotations.as_mut()?.remove(ANNOTATION)?;
+/// The further fields of an object's `status`.
+pub(crate) fn status<T: DeserializeOwned + Default>(metadata: &ObjectMeta) -> T {
+    let json = metadata.annotations.as_ref().and_then(|all| all.get(STATUS_ANNOTATION));
+    json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+}
+
+/// Replaces the further fields of an object's `status`.
+pub(crate) fn set_status(metadata: &mut ObjectMeta, fields: &Value) {
+    strip(metadata, STATUS_ANNOTATION);
+    if fields.as_object().is_some_and(|fields| !fields.is_empty()) {
+        metadata.annotations.get_or_insert_default().insert(STATUS_ANNOTATION.to_owned(), fields.to_string());
+    }
+}
+
+fn strip(metadata: &mut ObjectMeta, annotation: &str) -> Option<String> {
+    let json = metadata.annotations.as_mut()?.remove(annotation)?;
     metadata.annotations.take_if(|rest| rest.is_empty());
     Some(json)
 }
@@ -79,7 +106,9 @@ impl<'de, K: Extensible> Deserialize<'de> for Extended<K> {
         let value = Value::deserialize(deserializer)?;
         let mut object = K::deserialize(&value).map_err(D::Error::custom)?;
         let extensions = K::Extensions::deserialize(&value["spec"]).map_err(D::Error::custom)?;
-        strip(object.meta_mut());
+        let fields = K::STATUS_FIELDS.iter().filter_map(|name| Some((*name, value["status"].get(*name)?.clone())));
+        set_status(object.meta_mut(), &fields.collect::<Value>());
+        strip(object.meta_mut(), ANNOTATION);
         if extensions != K::Extensions::default() {
             let json = serde_json::to_string(&extensions).map_err(D::Error::custom)?;
             object.annotations_mut().insert(ANNOTATION.to_owned(), json);
@@ -91,10 +120,16 @@ impl<'de, K: Extensible> Deserialize<'de> for Extended<K> {
 impl<K: Extensible> Serialize for Extended<K> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut object = self.0.clone();
-        let Some(json) = strip(object.meta_mut()) else { return object.serialize(serializer) };
+        let added =
+            [("spec", strip(object.meta_mut(), ANNOTATION)), ("status", strip(object.meta_mut(), STATUS_ANNOTATION))];
+        if added.iter().all(|(_, json)| json.is_none()) {
+            return object.serialize(serializer);
+        }
         let mut value = serde_json::to_value(object).map_err(S::Error::custom)?;
-        if let Some(spec) = value.get_mut("spec") {
-            spec.merge_from(serde_json::from_str(&json).map_err(S::Error::custom)?);
+        for (name, json) in added {
+            if let (Some(part), Some(json)) = (value.get_mut(name), json) {
+                part.merge_from(serde_json::from_str(&json).map_err(S::Error::custom)?);
+            }
         }
         value.serialize(serializer)
     }
@@ -131,15 +166,20 @@ impl<K: Extensible> Resource for Extended<K> {
 
 /// The CRD of a kind, with its further fields.
 pub(crate) fn definition<K: Extensible + CustomResourceExt>() -> CustomResourceDefinition {
+    let mut definition = K::crd();
+    add_fields::<K::Extensions>(&mut definition, "spec");
+    definition
+}
+
+/// Adds the fields of `T` to `spec` or `status`.
+pub(crate) fn add_fields<T: JsonSchema>(definition: &mut CustomResourceDefinition, name: &str) {
     let settings = SchemaSettings::openapi3().with(|settings| settings.inline_subschemas = true);
     let generator = settings.with_transform(StructuralSchemaRewriter).with_transform(OptionalEnum).into_generator();
     // A schema that does not convert leaves its fields out of the committed CRD, which a test compares.
     let added: JSONSchemaProps =
-        serde_json::from_value(generator.into_root_schema_for::<K::Extensions>().to_value()).unwrap_or_default();
-    let mut definition = K::crd();
-    let specs = definition.spec.versions.iter_mut().filter_map(|version| part(version, "spec"));
-    specs.for_each(|spec| extend(spec, added.clone()));
-    definition
+        serde_json::from_value(generator.into_root_schema_for::<T>().to_value()).unwrap_or_default();
+    let parts = definition.spec.versions.iter_mut().filter_map(|version| part(version, name));
+    parts.for_each(|schema| extend(schema, added.clone()));
 }
 
 /// The schema of `spec` or `status`.

@@ -10,7 +10,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use kube::CustomResourceExt;
 
-use crate::v1alpha1::{Migration, MigrationPolicy, StorageCluster, StorageNode, StorageTier, pool_definition};
+use crate::v1alpha1::{Migration, StorageCluster, StorageNode, StorageTier, policy_definition, pool_definition};
 use crate::{AuxiliaryKind, extended, reference};
 
 /// Most bytes of one definition: a plain `kubectl apply` keeps a copy in an annotation, which is limited to 256 KiB.
@@ -57,7 +57,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         StorageTier::crd(),
         pool_definition(),
         StorageNode::crd(),
-        MigrationPolicy::crd(),
+        policy_definition(),
         Migration::crd(),
     ];
     all.extend(AuxiliaryKind::ALL.iter().map(|kind| kind.definition()));

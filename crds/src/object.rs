@@ -245,7 +245,9 @@ impl Object {
                 Self::StoragePool(serde_json::from_value(value).map(Extended::into_inner).map_err(read)?)
             }
             Kind::StorageNode => Self::StorageNode(serde_json::from_value(value).map_err(read)?),
-            Kind::MigrationPolicy => Self::MigrationPolicy(serde_json::from_value(value).map_err(read)?),
+            Kind::MigrationPolicy => {
+                Self::MigrationPolicy(serde_json::from_value(value).map(Extended::into_inner).map_err(read)?)
+            }
             Kind::Migration => Self::Migration(serde_json::from_value(value).map_err(read)?),
         })
     }
@@ -263,6 +265,7 @@ impl Object {
         match self {
             Self::StorageCluster(cluster) => write(self.kind(), &Extended::from(cluster.clone())),
             Self::StoragePool(pool) => write(self.kind(), &Extended::from(pool.clone())),
+            Self::MigrationPolicy(policy) => write(self.kind(), &Extended::from(policy.clone())),
             _ => each!(self, object => write(self.kind(), object)),
         }
     }
@@ -272,6 +275,7 @@ impl Object {
         let text = match self {
             Self::StorageCluster(cluster) => serde_yaml::to_string(&Extended::from(cluster.clone())),
             Self::StoragePool(pool) => serde_yaml::to_string(&Extended::from(pool.clone())),
+            Self::MigrationPolicy(policy) => serde_yaml::to_string(&Extended::from(policy.clone())),
             _ => each!(self, object => serde_yaml::to_string(object)),
         };
         text.map_err(ObjectError::WriteYaml)
@@ -287,7 +291,10 @@ impl Object {
             Self::StorageTier(object) => Validated::StorageTier(Box::new(object.try_into()?)),
             Self::StoragePool(object) => Validated::StoragePool(object.try_into()?),
             Self::StorageNode(object) => Validated::StorageNode((&object.spec).try_into()?),
-            Self::MigrationPolicy(object) => Validated::MigrationPolicy((&object.spec).try_into()?),
+            Self::MigrationPolicy(object) => {
+                object.extensions().validate()?;
+                Validated::MigrationPolicy((&object.spec).try_into()?)
+            }
             Self::Migration(object) => Validated::Migration((&object.spec).try_into()?),
         })
     }

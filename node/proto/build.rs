@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "thermocline/v1/clocks.proto",
         "thermocline/v1/cuts.proto",
         "thermocline/v1/edge.proto",
+        "thermocline/v1/prefixes.proto",
         "thermocline/v1/records.proto",
         "thermocline/v1/recovery.proto",
         "thermocline/v1/restores.proto",

@@ -519,6 +519,30 @@ tests:
           - exp_labels: {namespace: a, cluster: demo, pool: main, severity: warning}
             exp_annotations: {summary: 'a/demo: pool main cannot grow any further', runbook_url: docs/runbooks.md#thermoclinescalinglimited}
 
+  - name: a prefix is over its quota, and its writes are refused
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_prefix_over_quota{namespace="a",cluster="demo",rule="logs"}', values: '1x10 0x10'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: ThermoclinePrefixOverQuota, exp_alerts: []}
+      - eval_time: 8m
+        alertname: ThermoclinePrefixOverQuota
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, rule: logs, severity: warning}
+            exp_annotations: {summary: 'a/demo: prefix rule logs is over its quota, and its writes are refused', runbook_url: docs/runbooks.md#thermoclineprefixoverquota}
+
+  - name: a prefix is not kept within its tiers
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_prefix_misplaced{namespace="a",cluster="demo",rule="logs"}', values: '1x10 0x10'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: ThermoclinePrefixMisplaced, exp_alerts: []}
+      - eval_time: 8m
+        alertname: ThermoclinePrefixMisplaced
+        exp_alerts:
+          - exp_labels: {namespace: a, cluster: demo, rule: logs, severity: warning}
+            exp_annotations: {summary: 'a/demo: prefix rule logs is not kept within its tiers', runbook_url: docs/runbooks.md#thermoclineprefixmisplaced}
+
   - name: two failed Migrations do not fire
     interval: 7m
     input_series:

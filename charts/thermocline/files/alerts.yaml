@@ -82,6 +82,22 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: pool {{ $labels.pool }} cannot grow any further'
           runbook_url: docs/runbooks.md#thermoclinescalinglimited
 
+      - alert: ThermoclinePrefixOverQuota
+        expr: max by (namespace, cluster, rule) (thermocline_prefix_over_quota) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: prefix rule {{ $labels.rule }} is over its quota, and its writes are refused'
+          runbook_url: docs/runbooks.md#thermoclineprefixoverquota
+
+      - alert: ThermoclinePrefixMisplaced
+        expr: max by (namespace, cluster, rule) (thermocline_prefix_misplaced) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }}: prefix rule {{ $labels.rule }} is not kept within its tiers'
+          runbook_url: docs/runbooks.md#thermoclineprefixmisplaced
+
       - alert: ThermoclineNodesMissing
         expr: max by (namespace, cluster) (thermocline_cluster_nodes{state="wanted"}) - on (namespace, cluster) max by (namespace, cluster) (thermocline_cluster_nodes{state="serving"}) > 0
         for: 10m

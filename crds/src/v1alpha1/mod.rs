@@ -36,9 +36,11 @@ pub use migration::{
     MigrationPriority, MigrationReason, MigrationResult, MigrationSpec, MigrationStatus, Move, PLANNER, Planned,
     RangeError, ReplicaRole, ValidatedKeyRange, ValidatedMigration, key_fields,
 };
+pub(crate) use migration_policy::policy_definition;
 pub use migration_policy::{
-    Budget, Day, MigrationPolicy, MigrationPolicySpec, MigrationPolicyStatus, Mode, Temperature, Tiering, Trigger,
-    Triggers, ValidatedBudget, ValidatedPolicy, ValidatedTemperature, ValidatedTriggers, ValidatedWindow, Window,
+    Budget, Day, MigrationPolicy, MigrationPolicySpec, MigrationPolicyStatus, Mode, PolicyExtensions, PrefixInTier,
+    PrefixPlacement, PrefixRule, PrefixStatus, Temperature, Tiering, Trigger, Triggers, ValidatedBudget,
+    ValidatedPolicy, ValidatedTemperature, ValidatedTriggers, ValidatedWindow, Window,
 };
 pub use pool_defaults::{PoolDefaults, ValidatedDefaults};
 pub(crate) use pool_extensions::pool_definition;

@@ -4,10 +4,12 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use arc_swap::ArcSwap;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use thermocline_engine::{Engine, chain};
 use thermocline_kv::environment::{self, Node, Topology};
+use thermocline_kv::prefixes::PrefixMap;
 use thermocline_kv::restore_fence::RestoreFence;
 use thermocline_kv::{Context, ErrorKind, KvError, Result};
 use thermocline_proto::v1::ShardRoute;
@@ -114,6 +116,10 @@ impl Node for LocalNode {
 
     fn evaluate_with(&self, reader: Arc<dyn RecordReader>) {
         self.cluster.host.evaluate_with(reader);
+    }
+
+    fn prefixes(&self) -> &ArcSwap<PrefixMap> {
+        &self.cluster.book.prefixes
     }
 
     fn restore_fence(&self) -> &RestoreFence {

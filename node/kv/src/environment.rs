@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use thermocline_engine::Engine;
 use thermocline_proto::v1::ShardRoute;
@@ -12,6 +13,7 @@ use thermocline_shard::operation::Outcome;
 use thermocline_shard::{NodeId, ShardId};
 use tokio::time::Instant;
 
+use crate::prefixes::PrefixMap;
 use crate::restore_fence::RestoreFence;
 use crate::{Call, Context, KvError, Result};
 
@@ -91,6 +93,8 @@ pub trait Node: Send + Sync {
     fn evaluate_with(&self, reader: Arc<dyn RecordReader>);
 
     fn restore_fence(&self) -> &RestoreFence;
+
+    fn prefixes(&self) -> &ArcSwap<PrefixMap>;
 
     /// The trusted time.
     fn time(&self) -> Time;

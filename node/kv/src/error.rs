@@ -40,6 +40,8 @@ pub enum ErrorKind {
     TiersFull,
     /// A device is under its reserve of free space.
     UnderReserve,
+    /// A prefix rule is over its quota. Nothing was written.
+    OverQuota,
     DeadlineExceeded,
     /// The response would exceed its size limit.
     TooLarge,

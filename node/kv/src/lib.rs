@@ -41,6 +41,7 @@ mod evaluator;
 mod in_flight;
 pub mod limits;
 mod permit_queue;
+pub mod prefixes;
 mod queue_depth;
 pub mod range;
 mod reader;

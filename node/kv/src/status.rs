@@ -43,7 +43,9 @@ impl ErrorKind {
             Self::Precondition | Self::SpansShards => Code::FailedPrecondition,
             Self::Unavailable | Self::ArchiveUnavailable | Self::Unreachable | Self::Disconnected => Code::Unavailable,
             Self::Restoring => Code::Unavailable,
-            Self::Overloaded | Self::Shed | Self::TiersFull | Self::UnderReserve => Code::ResourceExhausted,
+            Self::Overloaded | Self::Shed | Self::TiersFull | Self::UnderReserve | Self::OverQuota => {
+                Code::ResourceExhausted
+            }
             Self::DeadlineExceeded => Code::DeadlineExceeded,
             Self::TooLarge | Self::FeedGap => Code::OutOfRange,
             Self::Unreadable | Self::DataLoss => Code::DataLoss,
@@ -64,6 +66,7 @@ impl ErrorKind {
             Self::UnderReserve => Shortage::UnderReserve,
             Self::Restoring => Shortage::Restoring,
             Self::Shed => Shortage::Shed,
+            Self::OverQuota => Shortage::OverQuota,
             _ => Shortage::Unspecified,
         }
     }
@@ -77,6 +80,7 @@ impl ErrorKind {
             Code::ResourceExhausted => match shortage {
                 Shortage::Unspecified | Shortage::Restoring => Self::Overloaded,
                 Shortage::Shed => Self::Shed,
+                Shortage::OverQuota => Self::OverQuota,
                 Shortage::TiersFull => Self::TiersFull,
                 Shortage::UnderReserve => Self::UnderReserve,
             },
@@ -159,7 +163,13 @@ mod tests {
 
     #[test]
     fn a_peer_learns_which_resource_is_exhausted() {
-        for kind in [ErrorKind::Overloaded, ErrorKind::Shed, ErrorKind::TiersFull, ErrorKind::UnderReserve] {
+        for kind in [
+            ErrorKind::Overloaded,
+            ErrorKind::Shed,
+            ErrorKind::TiersFull,
+            ErrorKind::UnderReserve,
+            ErrorKind::OverQuota,
+        ] {
             assert_eq!(at_peer(&kind.error("refused")).kind(), kind);
         }
     }

@@ -78,6 +78,9 @@ pub const IO_MEASURE_METADATA: &str = "thermocline-io-measure";
 pub const IO_SATURATION: &str = "saturation";
 /// In [`v1::NodeStatus`]'s `health_reason`: writes are refused for want of space on a device, not for anything else.
 pub const UNDER_RESERVE: &str = "is under its reserve";
+/// In the message of a RESOURCE_EXHAUSTED status: a prefix rule refuses the write.
+#[doc(hidden)]
+pub const OVER_QUOTA: &str = "is over its quota";
 /// In [`v1::NodeStatus`]'s `health_reason`: a validator refuses shipments because its tiers have reached their sizes.
 #[doc(hidden)]
 pub const TIERS_ARE_FULL: &str = "its tiers are full";

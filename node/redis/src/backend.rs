@@ -29,6 +29,8 @@ pub enum Failure {
     Refused(String),
     /// Nothing was written, because the client's request is invalid or too large.
     Invalid(String),
+    /// Nothing was written, because a key has a prefix that is over its quota.
+    OverQuota(String),
 }
 
 /// A running call of [`Storage`].

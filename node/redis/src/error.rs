@@ -88,14 +88,14 @@ impl From<Failure> for Error {
     /// Client libraries repeat a command after `TRYAGAIN`, and never after `ERR`.
     fn from(failure: Failure) -> Self {
         let cause = match failure {
-            Failure::Invalid(_) => Cause::Request,
+            Failure::Invalid(_) | Failure::OverQuota(_) => Cause::Request,
             Failure::Final(_) => Cause::UnknownOutcome,
             Failure::Unavailable(_) | Failure::Archive(_) | Failure::Full(_) | Failure::Refused(_) => Cause::Storage,
         };
         let text = match failure {
             Failure::Unavailable(reason) | Failure::Archive(reason) => format!("TRYAGAIN {reason}"),
             Failure::Final(reason) | Failure::Refused(reason) | Failure::Invalid(reason) => format!("ERR {reason}"),
-            Failure::Full(reason) => format!("{STORAGE_FULL}: {reason}"),
+            Failure::Full(reason) | Failure::OverQuota(reason) => format!("{STORAGE_FULL}: {reason}"),
         };
         Self { text: text.into(), cause }
     }

@@ -16,6 +16,7 @@ mod lost;
 mod lost_state;
 mod migrations;
 mod missed;
+mod prefixes;
 mod publish;
 mod reports;
 mod secure;
@@ -69,6 +70,7 @@ pub struct Controller<H> {
     addresses: addresses::Addresses,
     advice: advice::Advice,
     scalers: autoscale::Scalers,
+    prefixes: prefixes::Prefixes,
     memory: Memory,
     /// The memory as the home has it.
     remembered: Memory,
@@ -115,6 +117,7 @@ impl<H: Home> Controller<H> {
             addresses: addresses::Addresses::default(),
             advice: advice::Advice::new(),
             scalers: autoscale::Scalers::default(),
+            prefixes: prefixes::Prefixes::default(),
             remembered: memory.clone(),
             memory,
             published: Vec::new(),
@@ -224,6 +227,7 @@ impl<H: Home> Controller<H> {
                 return Ok(Round { wanted: desired.nodes.len(), ..Round::default() });
             }
             Box::pin(self.autoscale(&objects, &desired, &statuses)).await;
+            Box::pin(self.deliver_prefix_rules(&objects, &desired, &statuses)).await;
             self.advise_filling_nodes(&objects, &desired, &statuses);
             self.reports.hear(self.watches.heard());
             let (watches, known) = (&self.watches, self.reports.known());
@@ -395,6 +399,7 @@ impl<H: Home> Controller<H> {
         let outage = self.outage(view.desired, view.statuses);
         let mut told = status::told_with(objects, view, outage.as_deref(), self.migrations.history.health.reports());
         self.scalers.describe(objects, &mut told, view.now);
+        self.prefixes.describe(objects, &mut told, view.now);
         if let Some(stored) = secure::cluster(objects) {
             let mut cluster = secure::cluster(&told).unwrap_or(stored).clone();
             self.security.describe(&mut cluster, view.now);

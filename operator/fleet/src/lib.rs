@@ -11,6 +11,7 @@
 //! - `last_copy`: whether the shards can do without a node, and which nodes the unavailable ones need. Pure.
 //! - `capacity`: whether a filling node is being relieved, and what else would give it room. Pure.
 //! - `autoscaling`: when a pool grows, and how far it has. Pure.
+//! - `prefixes`: the rules by key prefix, their usage and their quotas. Pure.
 //! - `evacuation`: which nodes leave a host that is being drained, and which may be evicted meanwhile. Pure.
 //! - [`watch`]: the nodes' Status streams, the only source of figures.
 //! - [`moves`]: the moves that nodes carry out for Migrations.
@@ -45,6 +46,8 @@ mod news;
 pub mod parts;
 pub mod policy_message;
 mod pools;
+#[doc(hidden)]
+pub mod prefixes;
 mod read_window;
 pub mod rebalance;
 pub mod reconcile;

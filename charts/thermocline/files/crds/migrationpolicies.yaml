@@ -151,6 +151,52 @@ spec:
                 maxItems: 32
                 type: array
                 x-kubernetes-list-type: set
+              prefixes:
+                description: |-
+                  Tier bounds and quotas by key prefix. A key follows only the rule with the longest matching prefix. The rules apply
+                  to all Active pools, because those share all keys.
+                items:
+                  description: The tier bounds and the quota of the keys with one prefix.
+                  properties:
+                    fastestTier:
+                      description: Fastest StorageTier that keeps the records.
+                      pattern: ^[a-z]([-a-z0-9]{0,22}[a-z0-9])?$
+                      type: string
+                    maxSize:
+                      description: Soft quota on the rule's `usedBytes`.
+                      pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
+                      x-kubernetes-int-or-string: true
+                      x-kubernetes-validations:
+                      - message: must be greater than 0
+                        rule: type(self) != int || self > 0
+                    name:
+                      description: Name of the rule in errors and metrics, as a DNS label.
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                      type: string
+                    prefix:
+                      description: Prefix of gRPC keys, and of keys in every Redis database.
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    prefixBase64:
+                      description: Base64 form of `prefix`, for binary keys.
+                      pattern: ^([A-Za-z0-9+/]{4}){0,85}([A-Za-z0-9+/]{4}|[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)$
+                      type: string
+                    slowestTier:
+                      description: Slowest StorageTier that serves the records.
+                      pattern: ^[a-z]([-a-z0-9]{0,22}[a-z0-9])?$
+                      type: string
+                  required:
+                  - name
+                  type: object
+                  x-kubernetes-validations:
+                  - message: set exactly one of prefix and prefixBase64
+                    rule: has(self.prefix) != has(self.prefixBase64)
+                maxItems: 64
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               temperatures:
                 additionalProperties:
                   description: Minimum read rate and recency of the records in one tier.
@@ -337,7 +383,7 @@ spec:
             description: Most recently observed state of the policy.
             properties:
               conditions:
-                description: 'Conditions of the policy: InForce and Ready.'
+                description: 'Conditions of the policy: InForce, Ready, PrefixesPlaced and WithinQuota.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -380,6 +426,76 @@ spec:
                 description: Names of the StoragePools that the policy governs.
                 items:
                   type: string
+                type: array
+              prefixes:
+                description: Usage of each rule in `spec.prefixes`. Sizes are estimates of compressed bytes.
+                items:
+                  description: The usage of one rule.
+                  properties:
+                    costPerMonth:
+                      description: Monthly cost of all replicas.
+                      format: double
+                      type: number
+                    maxBytes:
+                      description: The quota.
+                      minimum: 0.0
+                      type: integer
+                    message:
+                      description: Why a node does not keep the tier bounds.
+                      type: string
+                    name:
+                      description: Name of the rule.
+                      type: string
+                    overQuota:
+                      description: Whether writes that add data are refused.
+                      type: boolean
+                    placement:
+                      description: Worst state of the tier bounds on any node.
+                      enum:
+                      - Placed
+                      - Moving
+                      - DoesNotFit
+                      - InvalidTier
+                      type: string
+                    tiers:
+                      description: Usage by tier, fastest first.
+                      items:
+                        description: The usage of one rule in one tier.
+                        properties:
+                          costPerMonth:
+                            description: Monthly cost of `storedBytes`.
+                            format: double
+                            type: number
+                          storedBytes:
+                            description: Size of all replicas.
+                            minimum: 0.0
+                            type: integer
+                          tier:
+                            description: Name of the StorageTier.
+                            type: string
+                          usedBytes:
+                            description: Size on the shards' leaders.
+                            minimum: 0.0
+                            type: integer
+                        required:
+                        - costPerMonth
+                        - storedBytes
+                        - tier
+                        - usedBytes
+                        type: object
+                      type: array
+                    usedBytes:
+                      description: Size on the shards' leaders.
+                      minimum: 0.0
+                      type: integer
+                  required:
+                  - costPerMonth
+                  - name
+                  - overQuota
+                  - placement
+                  - tiers
+                  - usedBytes
+                  type: object
                 type: array
               refused:
                 description: |-

@@ -256,7 +256,13 @@ impl ShardRouting {
         target: &Target,
         status: Status,
     ) -> Result<(), Error> {
-        let failure = Failure::of(&status);
+        let failure = match Failure::of(&status) {
+            // Unlike overload, an exceeded quota does not end by itself.
+            Failure::Answered(Code::ResourceExhausted) if status.message().contains(thermocline_proto::OVER_QUOTA) => {
+                Failure::Answered(Code::FailedPrecondition)
+            }
+            failure => failure,
+        };
         let (operation, node) = (sending.operation, target.name());
         let decision = decide_in_shards(sending.kind, failure, sending.unsure);
         tracing::debug!(operation, node, ?failure, ?decision, "an attempt failed");

@@ -149,6 +149,9 @@ pub struct TiersOptions {
     /// is full
     #[arg(long)]
     pub forecast: bool,
+    /// Instead, show the size, monthly cost and quota of each prefix rule of the MigrationPolicy
+    #[arg(long, conflicts_with = "forecast")]
+    pub by_prefix: bool,
 }
 
 /// `bench`

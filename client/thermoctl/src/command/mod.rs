@@ -26,6 +26,7 @@ mod move_range;
 mod moves;
 mod objects;
 mod policy;
+mod prefixes;
 mod progress;
 mod put;
 mod recover;
@@ -106,6 +107,7 @@ async fn dispatch_base(context: &Context, command: Command, added: &AddedOptions
         Command::Heat(arguments) => heat::run(context, &arguments, &added.heat).await,
         Command::Explain(arguments) => explain::run(context, &arguments).await,
         Command::Tiers if added.tiers.forecast => forecast::run(context).await,
+        Command::Tiers if added.tiers.by_prefix => prefixes::run(context).await,
         Command::Tiers => tiers::run(context).await,
         Command::Shards => shards::run(context).await,
         Command::Policy(arguments) => policy::run(context, &arguments.command).await,

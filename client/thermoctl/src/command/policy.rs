@@ -9,7 +9,7 @@ use futures::future::join_all;
 use serde::Serialize;
 use thermocline_client::NodeEndpoint;
 use thermocline_crds::{
-    Validated,
+    Extensible, Object, Validated,
     v1alpha1::{Tiering, ValidatedPolicy},
     validate,
 };
@@ -50,7 +50,7 @@ pub(super) async fn run(context: &Context, command: &PolicyCommand) -> Ended {
     let direct = context.global.endpoints.is_some();
     match command {
         PolicyCommand::Show => show(context, direct).await,
-        PolicyCommand::Set { file } if direct => set_on_nodes(context, &read(file)?).await,
+        PolicyCommand::Set { file } if direct => set_on_nodes(context, &read_for_nodes(context, file)?).await,
         PolicyCommand::Set { file } => {
             // Refused here where the file is no policy, or one that would not be in force; the fleet takes any manifest.
             read(file)?;
@@ -65,7 +65,7 @@ pub(super) async fn run(context: &Context, command: &PolicyCommand) -> Ended {
 async fn change(context: &Context, target: &PolicyTarget, direct: bool, tiering: Tiering) -> Ended {
     match (&target.file, direct) {
         (Some(file), true) => {
-            let mut policy = read(file)?;
+            let mut policy = read_for_nodes(context, file)?;
             policy.tiering = tiering;
             set_on_nodes(context, &policy).await
         }
@@ -121,6 +121,19 @@ async fn show(context: &Context, direct: bool) -> Ended {
 /// Reads a manifest that holds one MigrationPolicy.
 fn read(path: &Path) -> Result<ValidatedPolicy, CommandError> {
     parse(&text_of(path)?).map_err(|detail| CommandError::Manifest { what: path.display().to_string(), detail })
+}
+
+/// As [`read`], with a warning about prefix rules, which only a controller can apply.
+fn read_for_nodes(context: &Context, path: &Path) -> Result<ValidatedPolicy, CommandError> {
+    let text = text_of(path)?;
+    let has_rules =
+        |object: &Object| matches!(object, Object::MigrationPolicy(policy) if !policy.extensions().prefixes.is_empty());
+    if validate::manifest(&text).is_ok_and(|all| all.iter().any(|located| has_rules(&located.object))) {
+        context
+            .printer
+            .warn("warning: spec.prefixes is ignored with --endpoints: apply the policy to the cluster instead");
+    }
+    parse(&text).map_err(|detail| CommandError::Manifest { what: path.display().to_string(), detail })
 }
 
 fn parse(text: &str) -> Result<ValidatedPolicy, String> {

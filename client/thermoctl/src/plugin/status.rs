@@ -52,7 +52,7 @@ fn attention(objects: &[Value]) -> Vec<Value> {
         }
         for condition in object["status"]["conditions"].as_array().into_iter().flatten() {
             let wrong = match text(&condition["type"]) {
-                "Ready" | "Available" | "InForce" | "FiltersFit" => "False",
+                "Ready" | "Available" | "InForce" | "FiltersFit" | "PrefixesPlaced" | "WithinQuota" => "False",
                 "Degraded" | "MediaDegraded" | "Progressing" | "ScalingLimited" => "True",
                 _ => continue,
             };

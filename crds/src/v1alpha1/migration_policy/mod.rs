@@ -1,6 +1,7 @@
 //! MigrationPolicy: when data moves between media and between nodes, and who says so.
 
 mod budget;
+mod prefixes;
 mod triggers;
 mod window;
 
@@ -12,6 +13,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use budget::{Budget, ValidatedBudget};
+pub(crate) use prefixes::policy_definition;
+pub use prefixes::{PolicyExtensions, PrefixInTier, PrefixPlacement, PrefixRule, PrefixStatus};
 pub use triggers::{Trigger, Triggers, ValidatedTriggers};
 pub use window::{Day, ValidatedWindow, Window};
 
@@ -194,7 +197,7 @@ pub struct MigrationPolicyStatus {
     /// recorded as Migrations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<String>,
-    /// Conditions of the policy: InForce and Ready.
+    /// Conditions of the policy: InForce, Ready, PrefixesPlaced and WithinQuota.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

@@ -101,6 +101,9 @@ spec:
   cluster: demo
   pools:
   - main
+  prefixes:
+  - {name: state, prefix: state/, fastestTier: hot, slowestTier: hot, maxSize: 1Gi}
+  - {name: binary, prefixBase64: /gA=, maxSize: 1048576}
   temperatures:
     hot:
       reads: 1000

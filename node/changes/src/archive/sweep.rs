@@ -62,10 +62,25 @@ impl Archiver {
                 };
             }
         }
+        Box::pin(self.recall_pinned()).await
+    }
+
+    /// Recalls the values that were archived before a rule pinned them.
+    async fn recall_pinned(&self) -> Result<()> {
+        let mut pinned = self.cluster.book.prefixes.load().ranges(|rule| !rule.slowest_tier.is_empty());
+        pinned.retain(|range| self.cluster.host.store().is_pinned(range.start()));
+        for shard in self.led_shards() {
+            for range in &pinned {
+                let span = Span::new(range.start(), range.end().unwrap_or_default());
+                if let Some(part) = span.and_then(|span| span.intersection(&shard.span)) {
+                    self.recall(part).await?;
+                }
+            }
+        }
         Ok(())
     }
 
-    /// Replaces the selected values of a span with stubs, and returns their number. Each is first read back from the archive.
+    /// Replaces the selected, unpinned values of a span with stubs, and returns their number. Each is first read back from the archive.
     ///
     /// It ends with the node's leadership, because the next leader may already recall.
     pub(super) async fn archive(
@@ -82,7 +97,7 @@ impl Archiver {
     async fn archive_pages(&self, span: Span, selects: impl Fn(&FeedChange) -> bool) -> Result<u64> {
         let (mut rest, mut archived) = (Some(span), 0);
         while let Some(mut records) = self.next_page(&mut rest, RecordType::Plain).await? {
-            records.retain(&selects);
+            records.retain(|record| selects(record) && !self.cluster.host.store().is_pinned(&record.key));
             while !records.is_empty() {
                 let values = self.reader.look_up(&versions(&records)).await?;
                 let pairs = records.drain(..values.len()).zip(values);

@@ -5,14 +5,17 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use thermocline_engine::chain;
+use thermocline_kv::prefixes::PrefixMap;
 use thermocline_kv::restore_fence::RestoreFence;
 use thermocline_proto::replica::v1 as wire;
-use thermocline_proto::v1::{FencedNode, RecoveryFence, UnfinishedRestores};
+use thermocline_proto::v1::{FencedNode, PrefixRules, RecoveryFence, UnfinishedRestores};
 use thermocline_shard::{NodeId, Role, offload};
 use tokio::sync::watch;
 
@@ -110,9 +113,16 @@ struct Kept {
     /// The encoded [`UnfinishedRestores`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restores: Option<Vec<u8>>,
+    /// The encoded [`PrefixRules`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    prefixes: Vec<u8>,
 }
 
 impl Kept {
+    fn prefixes(&self) -> Option<PrefixMap> {
+        PrefixMap::new(PrefixRules::decode(self.prefixes.as_slice()).ok()?.rules).ok()
+    }
+
     fn restores(&self) -> Option<UnfinishedRestores> {
         UnfinishedRestores::decode(self.restores.as_deref()?).ok()
     }
@@ -136,6 +146,9 @@ pub struct Book {
     /// Follows the unfinished restores in `kept`.
     #[doc(hidden)]
     pub restore_fence: RestoreFence,
+    /// Follows the prefix rules in `kept`.
+    #[doc(hidden)]
+    pub prefixes: ArcSwap<PrefixMap>,
     /// The source address of each node's last greeting. Unverified, and not stored.
     callers: watch::Sender<BTreeMap<NodeId, IpAddr>>,
     /// Not stored.
@@ -181,6 +194,7 @@ impl Book {
         restore_fence.set(kept.restores().unwrap_or_default().restores.iter().flat_map(|restore| &restore.keys));
         Ok(Self {
             restore_fence,
+            prefixes: ArcSwap::from_pointee(kept.prefixes().unwrap_or_default()),
             path,
             kept: RwLock::new(kept),
             writing: Mutex::default(),
@@ -332,6 +346,17 @@ impl Book {
         if let Err(error) = self.keep() {
             tracing::warn!(error = chain(&error), "cannot store the unfinished restores");
         }
+    }
+
+    /// Replaces the prefix rules. They take effect even if they cannot be stored.
+    #[doc(hidden)]
+    pub fn set_prefixes(&self, map: PrefixMap) -> Result<(), BookError> {
+        {
+            let mut kept = self.kept.write();
+            kept.prefixes = PrefixRules { rules: map.rules().to_vec() }.encode_to_vec();
+            self.prefixes.store(Arc::new(map));
+        }
+        self.keep()
     }
 
     /// The meta shard's epoch, counted from 0. Only a recovery changes it.

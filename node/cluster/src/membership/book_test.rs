@@ -9,6 +9,15 @@ fn node(number: u64, kv: &str, revision: u64) -> NodeEntry {
 }
 
 #[test]
+fn an_exceeded_quota_survives_a_restart() {
+    use thermocline_proto::v1::PrefixRule;
+    let root = tempfile::tempdir().unwrap();
+    let rule = PrefixRule { name: "a".into(), prefix: "a/".into(), over_quota: true, ..PrefixRule::default() };
+    Book::open(root.path(), "c", 1).unwrap().set_prefixes(PrefixMap::new(vec![rule.clone()]).unwrap()).unwrap();
+    assert_eq!(Book::open(root.path(), "c", 1).unwrap().prefixes.load().rules(), [rule]);
+}
+
+#[test]
 fn a_book_keeps_the_number_of_its_node_and_what_is_newest_of_the_others() {
     let folder = tempfile::tempdir().unwrap();
     let book = Book::open(folder.path(), "c", 7).unwrap();

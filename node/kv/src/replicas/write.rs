@@ -90,8 +90,11 @@ impl Replicas {
         deadlines::rules(self.node.time(), shard_clock_ms).map_or(Ok(()), |rules| deadlines::enforce(&rules, kind))
     }
 
-    /// Refuses a write that this node or a quorum could not store, and reserves its memory.
+    /// Refuses a write that this node or a quorum could not store or that a quota forbids, and reserves its memory.
     fn admit(&self, resident: &Resident<Engine>, operation: &Operation) -> Result<HeldBytes> {
+        if let Some(kind) = &operation.kind {
+            self.node.prefixes().load().admit(kind, || Some(resident.descriptor()?.range))?;
+        }
         throttle::has_room(self.reader.engine())?;
         if let Some(reason) = self.node.full_device() {
             return Err(ErrorKind::UnderReserve.error(reason));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::raft::{
@@ -25,12 +26,14 @@ use tokio::time::Instant;
 
 use crate::admission::{AdmissionPool, Limits};
 use crate::environment::{Feature, Node, Peers, Topology};
+use crate::prefixes::PrefixMap;
 use crate::restore_fence::RestoreFence;
 use crate::{Call, Context, ErrorKind, KvError, Reader, Result, Store};
 
 pub(super) struct Cluster {
     host: Arc<Host<Engine, NoPeers>>,
     restore_fence: RestoreFence,
+    prefixes: ArcSwap<PrefixMap>,
     _directory: tempfile::TempDir,
 }
 
@@ -52,7 +55,12 @@ impl Cluster {
         let host = Host::open(place, NoPeers).await.unwrap();
         let whole = ShardDescriptor { shard: ShardId(10), range: KeyRange::all(), epoch: Epoch(1), version_base: 0 };
         host.begin(ReplicaId(10), whole).await.unwrap();
-        let cluster = Arc::new(Self { host, restore_fence: RestoreFence::default(), _directory: directory });
+        let cluster = Arc::new(Self {
+            host,
+            restore_fence: RestoreFence::default(),
+            prefixes: ArcSwap::default(),
+            _directory: directory,
+        });
         tokio::spawn(Arc::new(cluster.store()).resolve_transactions());
         cluster.route(b"").await.unwrap();
         for boundary in boundaries {
@@ -148,6 +156,10 @@ impl Node for Cluster {
 
     fn evaluate_with(&self, reader: Arc<dyn RecordReader>) {
         self.host.evaluate_with(reader);
+    }
+
+    fn prefixes(&self) -> &ArcSwap<PrefixMap> {
+        &self.prefixes
     }
 
     fn restore_fence(&self) -> &RestoreFence {

@@ -232,7 +232,9 @@ impl Session {
                 return self.fail(batch.iter().take_while(|call| adds_data(call)).count(), failure.into());
             }
             Some(Failure::Full(_)) => batch.iter().take_while(|call| !adds_data(call)).count(),
-            Some(Failure::Archive(_) | Failure::Refused(_) | Failure::Invalid(_)) => batch.len(),
+            Some(Failure::Archive(_) | Failure::Refused(_) | Failure::Invalid(_) | Failure::OverQuota(_)) => {
+                batch.len()
+            }
             None => 1,
         };
         0

@@ -22,7 +22,7 @@ pub(super) fn classify(path: &str) -> Option<(&str, Class)> {
         | ("Backups", "ExportShard" | "LoadRecords" | "AdvanceRestore")
         | ("Archive", "SetArchivePolicy")
         | ("Restores", "AnnounceRestores" | "CountKeys" | "DrainLoads" | "SetRestoreState") => Class::Repeated,
-        ("Admin", "Status" | "Heat" | "Explain" | "PrintStats") | ("Capacity" | "Edge", _) => Class::Poll,
+        ("Admin", "Status" | "Heat" | "Explain" | "PrintStats") | ("Capacity" | "Edge" | "Prefixes", _) => Class::Poll,
         (_, method) if ["Get", "List", "Describe"].into_iter().any(|verb| method.starts_with(verb)) => Class::Poll,
         _ => Class::Change,
     };

@@ -34,6 +34,7 @@ use thermocline_proto::v1::capacity_server::CapacityServer;
 use thermocline_proto::v1::clocks_server::ClocksServer;
 use thermocline_proto::v1::cuts_server::CutsServer;
 use thermocline_proto::v1::kv_server::KvServer;
+use thermocline_proto::v1::prefixes_server::PrefixesServer;
 use thermocline_proto::v1::reads_server::ReadsServer;
 use thermocline_proto::v1::records_server::RecordsServer;
 use thermocline_proto::v1::recovery_server::RecoveryServer;
@@ -59,7 +60,7 @@ use crate::metrics::Metered;
 use crate::prefetch::Chains;
 use crate::redis::PeersService;
 use crate::security::{Port, Security, SecurityService};
-use crate::service::admin::{AdminService, CapacityService, StatisticsService};
+use crate::service::admin::{AdminService, CapacityService, PrefixesService, StatisticsService};
 use crate::service::backups::BackupsService;
 use crate::service::feed::{ArchiveService, FeedService, WatchService};
 use crate::service::kv::{Counted, DataPlane, KvService, Plane, ReadsService, ShardPlane, TransferService};
@@ -146,10 +147,12 @@ impl Node {
             ScrubServer::from_arc(scrubber)
         });
         let recovery = facade.cluster.clone().map(|cluster| RecoveryServer::new(RecoveryService(cluster)));
+        let prefixes = facade.cluster.clone().map(|cluster| PrefixesServer::new(PrefixesService::new(cluster)));
         let with_admin_api = |routes: Routes| {
             let routes = routes.add_service(admin.clone()).add_service(statistics.clone());
             let routes = routes.add_service(SlowLogServer::from_arc(Arc::clone(&facade.metrics.slow_log)));
             let routes = recovery.iter().cloned().fold(routes, Routes::add_service);
+            let routes = prefixes.iter().cloned().fold(routes, Routes::add_service);
             let routes = scrub.iter().cloned().fold(routes, Routes::add_service);
             let routes = clocks.iter().cloned().fold(routes, Routes::add_service);
             let routes = archive.iter().cloned().fold(routes, Routes::add_service);

@@ -220,6 +220,7 @@ fn failed_write(error: KvError) -> Failure {
     match error.kind() {
         _ if error.had_no_effect() => Failure::Unavailable(reason),
         ErrorKind::TiersFull | ErrorKind::UnderReserve => Failure::Full(reason),
+        ErrorKind::OverQuota => Failure::OverQuota(reason),
         ErrorKind::Unreadable | ErrorKind::DataLoss | ErrorKind::Precondition => Failure::Refused(reason),
         ErrorKind::Invalid | ErrorKind::TooLarge => Failure::Invalid(reason),
         ErrorKind::Overloaded | ErrorKind::Shed => Failure::Unavailable(reason),

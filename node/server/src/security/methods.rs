@@ -40,7 +40,9 @@ pub(super) fn role(path: &str) -> Role {
         ("thermocline.v1.Scrub" | "thermocline.v1.Clocks" | "thermocline.v1.Cuts" | "thermocline.v1.Restores", _) => {
             Role::Admin
         }
-        ("thermocline.v1.Recovery" | "thermocline.v1.SlowLog", _) => Role::Admin,
+        ("thermocline.v1.Recovery" | "thermocline.v1.SlowLog", _) | ("thermocline.v1.Prefixes", "GetReport") => {
+            Role::Admin
+        }
         ("thermocline.v1.Security", _) => Role::CertifiedMember,
         ("thermocline.authority.v1.ValidatorAdmin", "SetMembership") => Role::Only(MemberRole::Operator),
         ("thermocline.authority.v1.ValidatorPeer", _) => Role::Only(MemberRole::Validator),
@@ -109,6 +111,7 @@ mod tests {
             ("v1.Recovery/ForceQuorum", "operator active"),
             ("replica.v1.CutPeers/Collect", "active"),
             ("v1.Capacity/Advise", "operator active"),
+            ("v1.Prefixes/SetRules", "operator active"),
             ("v1.Edge/Preload", "operator active"),
             ("v1.Unlisted/Method", "operator active"),
             ("v1.Security/SetBundle", "operator"),

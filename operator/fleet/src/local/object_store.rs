@@ -380,7 +380,10 @@ fn clear_status(object: &mut Object) {
         Object::StorageTier(object) => object.status = None,
         Object::StoragePool(object) => object.status = None,
         Object::StorageNode(object) => object.status = None,
-        Object::MigrationPolicy(object) => object.status = None,
+        Object::MigrationPolicy(object) => {
+            object.status = None;
+            object.set_prefix_statuses(Vec::new());
+        }
         Object::Migration(object) => object.status = None,
     }
 }
@@ -391,7 +394,10 @@ fn copy_status(from: &Object, to: &mut Object) {
         (Object::StorageTier(from), Object::StorageTier(to)) => to.status.clone_from(&from.status),
         (Object::StoragePool(from), Object::StoragePool(to)) => to.status.clone_from(&from.status),
         (Object::StorageNode(from), Object::StorageNode(to)) => to.status.clone_from(&from.status),
-        (Object::MigrationPolicy(from), Object::MigrationPolicy(to)) => to.status.clone_from(&from.status),
+        (Object::MigrationPolicy(from), Object::MigrationPolicy(to)) => {
+            to.status.clone_from(&from.status);
+            to.set_prefix_statuses(from.prefix_statuses());
+        }
         (Object::Migration(from), Object::Migration(to)) => to.status.clone_from(&from.status),
         _ => {}
     }

@@ -1,7 +1,7 @@
 //! What of a status is a figure, and when a status is worth writing.
 
 use thermocline_crds::Object;
-use thermocline_crds::v1alpha1::{NodeHealthStatus, SizeForecast, TierForecast, TierInPool};
+use thermocline_crds::v1alpha1::{NodeHealthStatus, PrefixPlacement, SizeForecast, TierForecast, TierInPool};
 use thermocline_planner::policy::defaults::{HYSTERESIS, IMBALANCE_PERCENT};
 
 /// Down to this nodes are levelled. Under it their imbalance changes all the time, and asks for nothing.
@@ -74,6 +74,15 @@ fn figures(object: &Object) -> Vec<f64> {
             // From there on, so that one percent more than is aimed at counts.
             told.map(|percent| (count(percent) - LEVEL_PERCENT).max(0.0)).collect()
         }
+        Object::MigrationPolicy(policy) => {
+            let rules = policy.prefix_statuses();
+            let moving = rules.iter().map(|rule| f64::from(rule.placement == PrefixPlacement::Moving));
+            let tiers = rules.iter().flat_map(|rule| &rule.tiers);
+            tiers
+                .flat_map(|tier| [tier.used_bytes as f64, tier.stored_bytes as f64, tier.cost_per_month])
+                .chain(moving)
+                .collect()
+        }
         _ => Vec::new(),
     }
 }
@@ -123,7 +132,16 @@ fn without_figures(object: &Object) -> Object {
                 status.imbalance_percent = None;
             }
         }
-        _ => {}
+        Object::MigrationPolicy(policy) => {
+            let mut rules = policy.prefix_statuses();
+            for rule in &mut rules {
+                (rule.used_bytes, rule.cost_per_month, rule.tiers) = (0, 0.0, Vec::new());
+                // Placed and Moving alternate under writes.
+                rule.placement = rule.placement.max(PrefixPlacement::Moving);
+            }
+            policy.set_prefix_statuses(rules);
+        }
+        Object::StoragePool(_) => {}
     }
     object
 }

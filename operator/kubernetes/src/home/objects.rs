@@ -39,7 +39,7 @@ impl Ours for BackupSchedule {}
 impl Ours for StorageTier {}
 impl Ours for Extended<StoragePool> {}
 impl Ours for StorageNode {}
-impl Ours for MigrationPolicy {}
+impl Ours for Extended<MigrationPolicy> {}
 impl Ours for Migration {}
 
 impl KubernetesHome {
@@ -52,7 +52,7 @@ impl KubernetesHome {
         objects.extend(of(&self.cache.tiers, &key, Object::StorageTier));
         objects.extend(of(&self.cache.pools, &key, |pool| Object::StoragePool(pool.into_inner())));
         objects.extend(of(&self.cache.nodes, &key, Object::StorageNode));
-        objects.extend(of(&self.cache.policies, &key, Object::MigrationPolicy));
+        objects.extend(of(&self.cache.policies, &key, |policy| Object::MigrationPolicy(policy.into_inner())));
         objects.extend(of(&self.cache.migrations, &key, Object::Migration));
         objects.sort_by(|one, other| (one.kind(), one.name()).cmp(&(other.kind(), other.name())));
         objects
@@ -91,7 +91,7 @@ impl KubernetesHome {
             Object::StorageCluster(object) => self.tell(&self.cache.clusters, &object.into()).await,
             Object::StorageTier(object) => self.tell(&self.cache.tiers, &object).await,
             Object::StoragePool(object) => self.tell(&self.cache.pools, &object.into()).await,
-            Object::MigrationPolicy(object) => self.tell(&self.cache.policies, &object).await,
+            Object::MigrationPolicy(object) => self.tell(&self.cache.policies, &object.into()).await,
             Object::Migration(object) => {
                 let before = self.cache.migrations.get(&self.namespace, &object.name_any());
                 self.tell(&self.cache.migrations, &object).await?;

@@ -10,11 +10,12 @@ use prometheus::proto::MetricFamily;
 use thermocline_crds::condition::{CapacityCondition, ConditionType, is_true};
 use thermocline_crds::time_span::TimeSpan;
 use thermocline_crds::v1alpha1::{
-    BackupSchedule, Migration, MigrationPhase, MigrationPriority, StorageCluster, StorageNode, StoragePool,
-    StorageTier, TierForecast,
+    BackupSchedule, Migration, MigrationPhase, MigrationPolicy, MigrationPriority, StorageCluster, StorageNode,
+    StoragePool, StorageTier, TierForecast,
 };
 
 use super::figure::Figure;
+use super::prefixes;
 use crate::cache::Cache;
 
 pub(super) const CLUSTER: [&str; 2] = ["namespace", "cluster"];
@@ -25,6 +26,7 @@ pub struct Objects {
     pub clusters: Vec<Arc<thermocline_crds::Extended<StorageCluster>>>,
     pub tiers: Vec<Arc<StorageTier>>,
     pub pools: Vec<Arc<thermocline_crds::Extended<StoragePool>>>,
+    pub policies: Vec<Arc<thermocline_crds::Extended<MigrationPolicy>>>,
     pub nodes: Vec<Arc<StorageNode>>,
     pub migrations: Vec<Arc<Migration>>,
     pub schedules: Vec<Arc<BackupSchedule>>,
@@ -33,7 +35,7 @@ pub struct Objects {
 /// The figures of all clusters.
 pub struct ClusterFigures {
     objects: Box<dyn Fn() -> Objects + Send + Sync>,
-    descriptions: [Desc; 16],
+    descriptions: Vec<Desc>,
 }
 
 /// One set of them, for one answer.
@@ -66,6 +68,7 @@ impl ClusterFigures {
             clusters: cache.clusters.all(),
             tiers: cache.tiers.all(),
             pools: cache.pools.all(),
+            policies: cache.policies.all(),
             nodes: cache.nodes.all(),
             migrations: cache.migrations.all(),
             schedules: cache.schedules.all(),
@@ -73,7 +76,8 @@ impl ClusterFigures {
     }
 
     pub(super) fn of(objects: impl Fn() -> Objects + Send + Sync + 'static) -> prometheus::Result<Self> {
-        Ok(Self { objects: Box::new(objects), descriptions: Gauges::new()?.all().map(|figure| figure.description) })
+        let figures = Gauges::new()?.all().into_iter().chain(prefixes::figures(&[])?);
+        Ok(Self { objects: Box::new(objects), descriptions: figures.map(|figure| figure.description).collect() })
     }
 }
 
@@ -163,7 +167,7 @@ impl Gauges {
 
     #[allow(clippy::cast_precision_loss)] // the format has floating point numbers only
     fn set(&mut self, objects: &Objects) {
-        let Objects { clusters, tiers, pools, nodes, migrations, schedules } = objects;
+        let Objects { clusters, tiers, pools, nodes, migrations, schedules, .. } = objects;
         for schedule in schedules.iter().filter(|schedule| !schedule.spec.suspend) {
             // A schedule whose cluster does not exist has no status, and is due since its creation.
             let due = schedule.status.as_ref().map_or(&schedule.metadata.creation_timestamp, |status| &status.due_time);
@@ -334,8 +338,10 @@ impl Collector for ClusterFigures {
     fn collect(&self) -> Vec<MetricFamily> {
         // The names were valid when this was made.
         let Ok(mut gauges) = Gauges::new() else { return Vec::new() };
-        gauges.set(&(self.objects)());
-        gauges.all().map(Figure::into_family).into()
+        let objects = (self.objects)();
+        gauges.set(&objects);
+        let by_prefix = prefixes::figures(&objects.policies).into_iter().flatten();
+        gauges.all().into_iter().chain(by_prefix).map(Figure::into_family).collect()
     }
 }
 
@@ -398,6 +404,12 @@ mod tests {
                     "main",
                     "spec: {cluster: demo, replicas: 3, tiers: [{name: hot}]}",
                 ))],
+                policies: vec![object(&kind(
+                    "MigrationPolicy",
+                    "rules",
+                    "spec: {cluster: demo}, status: {prefixes: [{name: logs, usedBytes: 9, maxBytes: 8, overQuota: true, placement: Moving, \
+                     costPerMonth: 2, tiers: [{tier: hot, usedBytes: 9, storedBytes: 18, costPerMonth: 2}]}]}",
+                ))],
                 nodes: vec![
                     object(&kind(
                         "StorageNode",
@@ -433,6 +445,11 @@ mod tests {
         has(r#"thermocline_backup_due_timestamp_seconds{cluster="demo",namespace="a",schedule="nightly"} 86400"#);
         has(r#"thermocline_backup_restorable_timestamp_seconds{cluster="demo",namespace="a",schedule="nightly"} 60"#);
         has(r#"thermocline_backup_last_gap_timestamp_seconds{cluster="demo",namespace="a",schedule="nightly"} 0"#);
+        has(r#"thermocline_prefix_used_bytes{cluster="demo",namespace="a",rule="logs",tier="hot"} 9"#);
+        has(r#"thermocline_prefix_monthly_cost{cluster="demo",namespace="a",rule="logs",tier="hot"} 2"#);
+        has(r#"thermocline_prefix_quota_bytes{cluster="demo",namespace="a",rule="logs"} 8"#);
+        has(r#"thermocline_prefix_over_quota{cluster="demo",namespace="a",rule="logs"} 1"#);
+        has(r#"thermocline_prefix_misplaced{cluster="demo",namespace="a",rule="logs"} 0"#);
         has(r#"thermocline_cluster_moves_back{cluster="demo",namespace="a"} 2"#);
         has(r#"thermocline_cluster_imbalance_ratio{cluster="demo",namespace="a"} 0.25"#);
         has(r#"thermocline_cluster_nodes{cluster="demo",namespace="a",state="wanted"} 3"#);

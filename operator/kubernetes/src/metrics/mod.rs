@@ -3,6 +3,7 @@
 mod api_requests;
 mod clusters;
 mod figure;
+mod prefixes;
 
 use std::sync::Arc;
 use std::time::Duration;

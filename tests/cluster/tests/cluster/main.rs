@@ -32,6 +32,7 @@ mod node;
 mod outages;
 mod overload;
 mod pools;
+mod prefixes;
 mod range_reads;
 mod read_shares;
 mod recovery;

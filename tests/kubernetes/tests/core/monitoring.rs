@@ -49,6 +49,7 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     let place = layers::start("monitoring", &serde_json::json!({}));
     // The operator exports an objective only for a tier that has one. No healthy host misses this one.
     place.declare("storagetier/hot", r#"{"objective":{"readP99":"10s"}}"#);
+    place.declare("migrationpolicy/by-heat", r#"{"prefixes":[{"name":"redis","prefix":"redis","maxSize":"1Gi"}]}"#);
     // Likewise, a backup is due only where there is a schedule.
     let schedule = "---\n{apiVersion: thermocline.dev/v1alpha1, kind: BackupSchedule, metadata: {name: yearly},
         spec: {cluster: demo, schedule: '0 0 1 1 *', destination: {url: 'file:///backups/monitoring'}}}";

@@ -6,6 +6,7 @@ mod heat;
 mod heat_window;
 mod moves;
 mod policy;
+mod prefixes;
 mod statistics;
 pub(crate) mod status;
 mod tiers;
@@ -26,6 +27,7 @@ use tonic::{Request, Response, Status};
 
 pub use crate::shard_status::statuses as shard_statuses;
 pub(crate) use capacity::CapacityService;
+pub(crate) use prefixes::PrefixesService;
 pub use statistics::StatisticsService;
 #[doc(inline)]
 pub use thermocline_maintenance::tier_moves::MoveBoard;

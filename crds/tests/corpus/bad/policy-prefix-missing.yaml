@@ -1,0 +1,5 @@
+# expect: set exactly one of prefix and prefixBase64
+apiVersion: thermocline.dev/v1alpha1
+kind: MigrationPolicy
+metadata: {name: by-heat}
+spec: {cluster: demo, prefixes: [{name: a}]}

@@ -1,0 +1,5 @@
+# expect: must be greater than 0
+apiVersion: thermocline.dev/v1alpha1
+kind: MigrationPolicy
+metadata: {name: by-heat}
+spec: {cluster: demo, prefixes: [{name: a, prefix: a, maxSize: 0}]}
