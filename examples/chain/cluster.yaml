@@ -1,4 +1,4 @@
-# Three Active nodes with two tiers, and an Authority cell that keeps every version. See README.md.
+# Three Active nodes with three tiers, and an Authority cell that keeps every version. See README.md.
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageCluster
 metadata:
@@ -19,6 +19,16 @@ spec:
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier
 metadata:
+  name: warm
+spec:
+  cluster: demo
+  rank: 5
+  medium: SSD
+  size: 2Gi
+---
+apiVersion: thermocline.dev/v1alpha1
+kind: StorageTier
+metadata:
   name: cold
 spec:
   cluster: demo
@@ -35,6 +45,7 @@ spec:
   replicas: 3
   tiers:
     - name: hot
+    - name: warm
     - name: cold
   archive:
     pool: ledger
@@ -55,3 +66,17 @@ spec:
   resources:
     limits:
       memory: 512Mi
+---
+apiVersion: thermocline.dev/v1alpha1
+kind: MigrationPolicy
+metadata:
+  name: chain
+spec:
+  cluster: demo
+  prefixes:
+    - name: state
+      prefix: state/
+      slowestTier: hot
+    - name: blocks
+      prefix: block/
+      fastestTier: warm
