@@ -54,6 +54,14 @@ pub enum Error {
         /// The last response.
         status: Box<tonic::Status>,
     },
+    /// A request to an Authority cell failed.
+    #[error("cannot {attempt}")]
+    Cell {
+        /// The operation.
+        attempt: &'static str,
+        /// The last outcome.
+        source: thermocline_authority_client::Error,
+    },
     /// The repository's lock was not renewed in time.
     #[error("the lock {0} has expired, because this process was stalled or could not reach the repository; try again")]
     LockExpired(String),

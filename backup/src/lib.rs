@@ -6,10 +6,12 @@
 //!
 //! Reading order: `format` and `manifest` (the stored formats), `chunk` (boundaries and patches), `store` and `repository` (I/O),
 //! `sorter`, `capture` and `catch_up` (reading a cluster at a cut), `backing_up`, `image`, `restoring`, then `lock`, `pin` and `garbage`.
+//! `cell` backs up the Authority layer.
 
 mod backing_up;
 mod capture;
 mod catch_up;
+mod cell;
 mod change_log;
 mod chunk;
 mod cluster;
@@ -43,6 +45,10 @@ mod web_identity;
 mod window;
 
 pub use backing_up::{BackupRequest, back_up};
+#[cfg(fuzzing)]
+pub use cell::fuzz;
+#[doc(hidden)]
+pub use cell::{CellBackup, CellListing};
 pub use change_log::{Shipper, ShipperStatus, Window};
 pub use cluster::Cluster;
 pub use error::{Error, Result, chain};

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use jiff::Timestamp;
 use prost::Message;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use thermocline_proto::v1;
@@ -213,7 +214,6 @@ struct Envelope {
 
 impl Manifest {
     pub(crate) fn encode(&self) -> Result<Vec<u8>> {
-        let backup = to_raw_value(self)?;
         let format = if self.shards.iter().any(|shard| shard.page_list.is_some()) {
             FORMAT_WITH_PAGE_LISTS
         } else if self.overlay.is_some() {
@@ -221,23 +221,34 @@ impl Manifest {
         } else {
             FORMAT
         };
-        Ok(serde_json::to_vec(&Envelope { format, sha256: sha256(backup.get().as_bytes()), backup })?)
+        encode(self, format)
     }
 
     /// `object` is the URL for errors.
     pub(crate) fn decode(bytes: &[u8], object: &str) -> Result<Self> {
-        let damaged = |problem: String| Error::Damaged { object: object.to_owned(), problem };
-        let malformed = |error: serde_json::Error| damaged(error.to_string());
-        let Versioned { format } = serde_json::from_slice(bytes).map_err(malformed)?;
-        if !(FORMAT..=FORMAT_WITH_PAGE_LISTS).contains(&format) {
-            return Err(Error::Refused(format!(
-                "{object} has format version {format}, and this build reads up to version {FORMAT_WITH_PAGE_LISTS}; use a newer build"
-            )));
-        }
-        let envelope: Envelope = serde_json::from_slice(bytes).map_err(malformed)?;
-        if sha256(envelope.backup.get().as_bytes()) != envelope.sha256 {
-            return Err(damaged("its SHA-256 checksum does not match".to_owned()));
-        }
-        serde_json::from_str(envelope.backup.get()).map_err(malformed)
+        decode(bytes, object, FORMAT_WITH_PAGE_LISTS)
     }
+}
+
+/// Adds the format version and a checksum.
+pub(crate) fn encode(manifest: &impl Serialize, format: u32) -> Result<Vec<u8>> {
+    let backup = to_raw_value(manifest)?;
+    Ok(serde_json::to_vec(&Envelope { format, sha256: sha256(backup.get().as_bytes()), backup })?)
+}
+
+/// The inverse of [`encode`], for the formats up to `newest`.
+pub(crate) fn decode<M: DeserializeOwned>(bytes: &[u8], object: &str, newest: u32) -> Result<M> {
+    let damaged = |problem: String| Error::Damaged { object: object.to_owned(), problem };
+    let malformed = |error: serde_json::Error| damaged(error.to_string());
+    let Versioned { format } = serde_json::from_slice(bytes).map_err(malformed)?;
+    if !(FORMAT..=newest).contains(&format) {
+        return Err(Error::Refused(format!(
+            "{object} has format version {format}, and this build reads up to version {newest}; use a newer build"
+        )));
+    }
+    let envelope: Envelope = serde_json::from_slice(bytes).map_err(malformed)?;
+    if sha256(envelope.backup.get().as_bytes()) != envelope.sha256 {
+        return Err(damaged("its SHA-256 checksum does not match".to_owned()));
+    }
+    serde_json::from_str(envelope.backup.get()).map_err(malformed)
 }

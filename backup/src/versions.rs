@@ -22,6 +22,11 @@ pub(crate) fn floor(highest_version: u64, started_at: Timestamp, now: Timestamp)
     by_clock.max(highest_version.saturating_add(age_ms.saturating_mul(VERSIONS_PER_MS)))
 }
 
+/// The version that a cluster must exceed to continue a cell's backup. Only one that is restored after that backup does.
+pub(crate) fn cell_floor(highest_version: u64, started_at: Timestamp) -> u64 {
+    floor(highest_version, started_at, started_at).saturating_add(1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -50,6 +55,17 @@ mod tests {
             assert!(current > last);
         }
         assert!(floor(current, at(0), at(15 * YEAR)) < 1 << 53);
+    }
+
+    #[test]
+    fn a_restored_cluster_passes_the_floor_of_an_older_or_newer_authority_backup() {
+        for first in [0, floor(0, at(0), at(0)), floor(0, at(0), at(YEAR))] {
+            for (cluster, cell) in [(HOUR, 2 * HOUR), (2 * HOUR, HOUR)] {
+                let required = cell_floor(first + used(cell), at(cell));
+                assert!(required > first + used(cell));
+                assert!(floor(first + used(cluster), at(cluster), at(2 * HOUR + 1)) > required);
+            }
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use thermocline_proto::authority::v1::Signed;
 use thermocline_proto::authority::v1::authority_client::AuthorityClient;
+use thermocline_proto::authority::v1::authority_restore_client::AuthorityRestoreClient;
 use thermocline_security::{Authenticated, Dialer};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
@@ -34,20 +35,20 @@ impl Cell {
     }
 
     pub(crate) fn stubs(&self) -> Vec<(String, Stub)> {
-        let stub = |link: &Link| AuthorityClient::new(link.channel()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        self.0.iter().map(|(address, link)| (address.clone(), stub(link))).collect()
+        self.0.iter().map(|(address, link)| (address.clone(), stub(link.channel()))).collect()
     }
 
     /// Returns the first two responses that agree.
-    pub(crate) async fn agree<T, F: Future<Output = Result<T, Status>>>(
+    pub(crate) async fn agree<S, T, F: Future<Output = Result<T, Status>>>(
         &self,
         deadline: Instant,
-        call: impl Fn(Stub) -> F,
+        stub: fn(Authenticated) -> S,
+        call: impl Fn(S) -> F,
         agree: fn(&T, &T) -> bool,
     ) -> Result<[T; 2], Error> {
         let mut calls = FuturesUnordered::new();
-        for (index, (_, stub)) in self.stubs().into_iter().enumerate() {
-            let call = call(stub);
+        for (index, (_, link)) in self.0.iter().enumerate() {
+            let call = call(stub(link.channel()));
             calls.push(async move { (index, call.await) });
         }
         let mut outcomes = vec!["timed out".to_owned(); self.0.len()];
@@ -72,6 +73,14 @@ impl Cell {
     }
 }
 
+pub(crate) fn stub(channel: Authenticated) -> Stub {
+    AuthorityClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
+}
+
+pub(crate) fn restore_stub(channel: Authenticated) -> AuthorityRestoreClient<Authenticated> {
+    AuthorityRestoreClient::new(channel)
+}
+
 /// The keys must differ, because a validator can relay another's response.
 pub(crate) fn same_payload(a: &Signed, b: &Signed) -> bool {
     a.public_key != b.public_key && a.payload == b.payload
@@ -88,7 +97,7 @@ const fn is_permanent(code: Code) -> bool {
 /// The text comes from an untrusted validator, and ends up in logs and terminals.
 fn reason(status: &Status) -> String {
     if status.code() == Code::Unimplemented {
-        return "the address is not the client port of a validator".to_owned();
+        return "the address is not the client port of a validator, or its version is too old".to_owned();
     }
     status.message().chars().filter(|char| !char.is_control()).take(MAX_REASON_CHARS).collect()
 }

@@ -6,16 +6,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
+use thermocline_proto::authority::v1::authority_restore_client::AuthorityRestoreClient;
 use thermocline_proto::authority::v1::query::Kind;
 use thermocline_proto::authority::v1::{self as wire, Answer, Membership, Signed, ValidatorStatus};
-use thermocline_security::Dialer;
+use thermocline_proto::v1::RecordType;
+use thermocline_security::{Authenticated, Dialer};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
-use crate::cell::{Cell, Stub, nonce, same_payload};
+use crate::cell::{self, Cell, Stub, nonce, same_payload};
 use crate::signing::{Purpose, Signer, random, sha256};
 use crate::validation::{check_membership, check_query, check_shipment, check_write_size};
-use crate::{Change, ChangeKind, Error, Gap, KeyVersion, Position, Shipment};
+use crate::{
+    Change, ChangeKind, Error, ExportCursor, ExportPage, Gap, KeyVersion, Position, ScanPage, ScanQuery, Shipment,
+};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a view with a faulty leader. It doubles with each attempt, as the pause does.
@@ -41,6 +45,14 @@ pub struct History {
     pub changes: Vec<Change>,
     /// Where resyncs may have skipped versions of the key, newest first.
     pub gaps: Vec<Gap>,
+    /// Retention has dropped the key's records below this version. 0 if `changes` ends before it reaches any such limit.
+    pub pruned_below: u64,
+}
+
+/// Whether a change stands for a put whose value was lost with an earlier cell.
+#[must_use]
+pub fn is_lost(change: &Change) -> bool {
+    change.kind() == ChangeKind::Delete && change.r#type() == RecordType::Archived
 }
 
 /// A client of one cell. Clones share their connections.
@@ -91,14 +103,21 @@ impl Client {
         futures::future::join_all(calls).await
     }
 
+    /// The cell's id, as two validators report it.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn id(&self) -> Result<String, Error> {
+        Ok(self.membership(Instant::now() + self.timeout.min(ATTEMPT_TIMEOUT)).await?.cell.clone())
+    }
+
     /// Applies a shipment at most once. Its `after` should be a position that the range has already reached.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn ship(&self, shipment: Shipment) -> Result<Shipped, Error> {
         check_shipment(&shipment)?;
-        let body = Bytes::from(wire::WriteBody { nonce: nonce()?, shipment: Some(shipment) }.encode_to_vec());
-        check_write_size(&body)?;
+        let body = encode(wire::WriteBody { shipment: Some(shipment), ..Default::default() })?;
         let answer = self.retry(|deadline, _| self.submit(&body, deadline)).await?;
         Ok(if answer.applied { Shipped::Applied } else { Shipped::Conflict })
     }
@@ -108,7 +127,16 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn positions(&self, start: Bytes, end: Bytes) -> Result<Vec<Position>, Error> {
-        Ok(self.read_ordered(Kind::Positions(wire::PositionsQuery { start, end })).await?.positions)
+        Ok(self.positions_and_floor(start, end).await?.0)
+    }
+
+    /// As [`positions`](Self::positions), with the version that a shipment to a restored cell must exceed, or 0.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn positions_and_floor(&self, start: Bytes, end: Bytes) -> Result<(Vec<Position>, u64), Error> {
+        let answer = self.read_ordered(Kind::Positions(wire::PositionsQuery { start, end })).await?;
+        Ok((answer.positions, answer.version_floor))
     }
 
     /// The values of exact versions, regardless of later deletes and of expiry. The result ends early after 4 MiB.
@@ -132,12 +160,18 @@ impl Client {
     /// The record that a key had at a version, or has now. It may have expired. Linearizable.
     ///
     /// # Errors
-    /// [`Error::Gap`] if the cell may have missed that record. See also [`Error`].
+    /// [`Error::Gap`] if the cell may have missed that record, and [`Error::Pruned`] if it has dropped it. See also [`Error`].
     pub async fn get(&self, key: Bytes, version: Option<u64>) -> Result<Option<Change>, Error> {
         let version = version.unwrap_or(u64::MAX);
-        let History { mut changes, gaps } = self.history_with_gaps(key, version, 1).await?;
+        let History { mut changes, gaps, pruned_below } = self.history_with_gaps(key, version, 1).await?;
+        if version < pruned_below {
+            return Err(Error::Pruned { below: pruned_below });
+        }
         if let Some(&Gap { after, before }) = gaps.iter().find(|gap| gap.after < version && version < gap.before) {
             return Err(Error::Gap { after, before });
+        }
+        if let Some(lost) = changes.last().filter(|change| is_lost(change)) {
+            return Err(Error::Lost { version: lost.version });
         }
         Ok(changes.pop().filter(|change| change.kind() == ChangeKind::Put))
     }
@@ -156,7 +190,46 @@ impl Client {
     /// See [`Error`].
     pub async fn history_with_gaps(&self, key: Bytes, max_version: u64, limit: u32) -> Result<History, Error> {
         let answer = self.read_ordered(Kind::History(wire::HistoryQuery { key, max_version, limit })).await?;
-        Ok(History { changes: answer.history, gaps: answer.gaps })
+        let Answer { history: changes, mut gaps, pruned_below, .. } = answer;
+        gaps.retain(|gap| gap.before > pruned_below);
+        Ok(History { changes, gaps, pruned_below })
+    }
+
+    /// A page of the records that a range had at a height. They may have expired. To continue, repeat the query with the page's
+    /// `height` and `next`. A scan at the current height is linearizable.
+    ///
+    /// # Errors
+    /// [`Error::HeightPruned`] if the height is no longer retained. See also [`Error`].
+    pub async fn scan(&self, query: ScanQuery) -> Result<ScanPage, Error> {
+        let answer = self.read_page(query.cursor.is_empty(), Kind::Scan(query)).await?;
+        answer.scan.ok_or(Error::HeightPruned { oldest: answer.oldest_height })
+    }
+
+    /// A page of the cell's whole state. `None` starts at the current height, and a page's `next` continues. Retention pauses until
+    /// two minutes after the last call.
+    ///
+    /// # Errors
+    /// [`Error::HeightPruned`] if retention has resumed since the first page. See also [`Error`].
+    pub async fn export(&self, cursor: Option<ExportCursor>) -> Result<ExportPage, Error> {
+        let answer = self.read_page(cursor.is_none(), Kind::Export(wire::ExportQuery { cursor })).await?;
+        answer.export.ok_or(Error::HeightPruned { oldest: answer.oldest_height })
+    }
+
+    /// Loads a page of an export into a cell without other history, and returns the index of the next page that it needs. A repeated
+    /// page has no effect. Later shipments must go above the `version_floor` that came with the first page.
+    ///
+    /// # Errors
+    /// [`Error::NotRestorable`] if the cell has other history, or a page was skipped. See also [`Error`].
+    pub async fn restore(&self, page: ExportPage, version_floor: u64) -> Result<u64, Error> {
+        let body = encode(wire::WriteBody { restore: Some(page), version_floor, ..Default::default() })?;
+        let answer = self.retry(|deadline, _| self.submit_page(&body, deadline)).await?;
+        if answer.applied { Ok(answer.next_page) } else { Err(Error::NotRestorable) }
+    }
+
+    /// Later pages name their height, so they need a block only to wait for a validator that lags.
+    async fn read_page(&self, is_first: bool, query: Kind) -> Result<Answer, Error> {
+        check_query(&query)?;
+        self.retry(|deadline, is_retry| self.read(&query, is_first || is_retry, deadline)).await
     }
 
     async fn read_ordered(&self, query: Kind) -> Result<Answer, Error> {
@@ -195,7 +268,7 @@ impl Client {
             let signed = stub.read(wire::ReadRequest { query: query.clone() }).await?.into_inner();
             from_data_validator(signed, Purpose::Answer, query, membership)
         };
-        decode(self.shared.cell.agree(deadline, call, same_payload).await?)
+        decode(self.shared.cell.agree(deadline, cell::stub, call, same_payload).await?)
     }
 
     async fn submit(&self, body: &Bytes, deadline: Instant) -> Result<Answer, Error> {
@@ -207,7 +280,16 @@ impl Client {
         let call = |mut stub: Stub| async move {
             from_data_validator(stub.submit(write.clone()).await?.into_inner(), Purpose::Receipt, id, membership)
         };
-        decode(self.shared.cell.agree(deadline, call, same_payload).await?)
+        decode(self.shared.cell.agree(deadline, cell::stub, call, same_payload).await?)
+    }
+
+    async fn submit_page(&self, body: &Bytes, deadline: Instant) -> Result<Answer, Error> {
+        let (membership, id) = (&self.membership(deadline).await?, &sha256(body));
+        let call = |mut stub: AuthorityRestoreClient<Authenticated>| async move {
+            let signed = stub.restore(wire::RestoreRequest { body: body.clone() }).await?.into_inner();
+            from_data_validator(signed, Purpose::Receipt, id, membership)
+        };
+        decode(self.shared.cell.agree(deadline, cell::restore_stub, call, same_payload).await?)
     }
 
     async fn membership(&self, deadline: Instant) -> Result<Arc<Membership>, Error> {
@@ -224,7 +306,7 @@ impl Client {
             }
             Ok(membership)
         };
-        let [membership, _] = self.shared.cell.agree(deadline, call, Membership::eq).await?;
+        let [membership, _] = self.shared.cell.agree(deadline, cell::stub, call, Membership::eq).await?;
         Ok(Arc::clone(self.shared.membership.lock().insert(Arc::new(membership))))
     }
 
@@ -238,7 +320,7 @@ impl Client {
             Purpose::Grant.signer(membership.cell.as_bytes(), &grant, membership).ok_or_else(bad_signature)?;
             Ok(grant)
         };
-        let grants = self.shared.cell.agree(deadline, call, same_payload).await?;
+        let grants = self.shared.cell.agree(deadline, cell::stub, call, same_payload).await?;
         Ok(self.shared.grants.lock().insert(grants).clone())
     }
 }
@@ -254,6 +336,12 @@ fn from_data_validator(signed: Signed, purpose: Purpose, context: &[u8], cell: &
 
 fn bad_signature() -> Status {
     Status::data_loss("its signature is not valid for this request")
+}
+
+fn encode(body: wire::WriteBody) -> Result<Bytes, Error> {
+    let body = wire::WriteBody { nonce: nonce()?, ..body }.encode_to_vec();
+    check_write_size(&body)?;
+    Ok(body.into())
 }
 
 fn decode([signed, _]: [Signed; 2]) -> Result<Answer, Error> {

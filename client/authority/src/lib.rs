@@ -11,10 +11,12 @@ mod client;
 mod error;
 mod link;
 
-pub use client::{Client, History, Shipped};
+pub use client::{Client, History, Shipped, is_lost};
 pub use error::Error;
 pub use link::Link;
-pub use thermocline_proto::authority::v1::{Change, ChangeKind, Gap, KeyVersion, Position, Shipment};
+pub use thermocline_proto::authority::v1::{
+    Change, ChangeKind, ExportCursor, ExportPage, ExportedRow, Gap, KeyVersion, Position, ScanPage, ScanQuery, Shipment,
+};
 
 /// The size of a cell: three data validators and a witness.
 pub const VALIDATORS: usize = 4;

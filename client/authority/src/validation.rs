@@ -75,6 +75,20 @@ pub fn check_query(query: &Kind) -> Result<(), Invalid> {
     match query {
         Kind::Positions(query) => check_range(&query.start, &query.end),
         Kind::History(query) => check_key(&query.key).and_then(|()| check_count(query.limit as usize)),
+        Kind::Scan(query) => {
+            let longest = query.start.len().max(query.end.len()).max(query.cursor.len());
+            require(longest <= MAX_BOUND_BYTES, "a range bound or cursor has at most 4097 bytes")?;
+            require(query.end.is_empty() || query.start <= query.end, "a range's end must not be below its start")?;
+            require(query.cursor.is_empty() || query.height > 0, "a cursor needs the height of its page")?;
+            check_count(query.limit as usize)
+        }
+        Kind::Export(query) => require(
+            query
+                .cursor
+                .as_ref()
+                .is_none_or(|at| at.index > 0 && at.source.len() == 32 && at.row.len() <= MAX_KEY_BYTES),
+            "the cursor is not the `next` of a page",
+        ),
         Kind::Fetch(query) => {
             check_count(query.versions.len())?;
             query.versions.iter().try_for_each(|version| check_key(&version.key))

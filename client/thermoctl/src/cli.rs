@@ -14,7 +14,7 @@ mod watch;
 
 use clap::{Args, Parser, Subcommand};
 
-pub use self::authority::{AuthorityArguments, AuthorityCommand, VersionedKey};
+pub use self::authority::{AuthorityArguments, AuthorityCommand, CellRestoreArguments, HeightScan, VersionedKey};
 pub use self::backup::{BackupArguments, RepositoryArguments, RestoreArguments, VerifyArguments};
 pub use self::clocks::{ClocksArguments, ClocksCommand, ResetArguments};
 pub use self::expire::ExpireArguments;
@@ -66,7 +66,7 @@ pub enum AnyCommand {
     Clocks(ClocksArguments),
     /// Show the shards that have lost their quorum, and with --yes bring them back from the surviving nodes
     Recover(RecoverArguments),
-    /// Inspect the Authority layer, and read earlier versions of records
+    /// Inspect or back up the Authority layer, and read earlier versions of records
     Authority(AuthorityArguments),
 }
 
@@ -75,7 +75,10 @@ impl AnyCommand {
     pub fn is_administrative(&self) -> bool {
         use args::Command::{Bench, Del, Export, Get, Import, Put, Scan};
         if let Self::Authority(arguments) = self {
-            return matches!(arguments.command, AuthorityCommand::Status);
+            return matches!(
+                arguments.command,
+                AuthorityCommand::Status | AuthorityCommand::Backup(_) | AuthorityCommand::Restore(_)
+            );
         }
         let Self::Base(command) = self else { return !matches!(self, Self::Watch(_) | Self::Expire(_)) };
         !matches!(**command, Put(_) | Get(_) | Del(_) | Scan(_) | Import(_) | Export(_) | Bench(_))

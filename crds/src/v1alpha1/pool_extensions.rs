@@ -55,6 +55,12 @@ pub struct PoolExtensions {
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least(LEAST_CACHE))]
     pub cache_size: Option<String>,
+    /// How long an Authority pool keeps a version after it was overwritten or deleted, at least `1m`. Defaults to forever.
+    /// Changing it restarts the validators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "time_span")]
+    #[x_kube(validation = Rule::new("duration(self) >= duration('1m')").message("must be at least 1m"))]
+    pub history_retention: Option<String>,
     /// Ships every committed change to an Authority pool. It applies to all Active pools of the cluster, because they share its
     /// shards. Adding it causes a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -160,9 +166,19 @@ impl PoolExtensions {
         self.cache_size.as_ref().map(|text| sized("spec.cacheSize", text, LEAST_CACHE, None)).transpose()
     }
 
+    /// The parsed `historyRetention`.
+    pub fn history_age(&self) -> Result<Option<Duration>, FieldError> {
+        let Some(text) = &self.history_retention else { return Ok(None) };
+        field("spec.historyRetention", text).map(|span: TimeSpan| Some(span.as_duration()))
+    }
+
     /// Checks the rules that the schema does not have.
     pub(super) fn validate(&self, pool: &StoragePool) -> Result<(), FieldError> {
         self.cache_capacity()?;
+        if self.history_age()?.is_some() && self.layer != Layer::Authority {
+            let message = "historyRetention applies only to an Authority pool".to_owned();
+            return Err(FieldError { field: "spec.historyRetention".to_owned(), message });
+        }
         self.autoscaling.as_ref().map(Autoscaling::tier_limit).transpose()?;
         if self.autoscaling.is_some() && !self.layer.is_active() {
             let message = "autoscaling applies only to an Active pool".to_owned();

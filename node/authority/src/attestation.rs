@@ -8,9 +8,11 @@ use futures::future::join_all;
 use thermocline_authority_client::{AGREEING, VALIDATORS};
 use thermocline_proto::authority::v1::{Attestation, Checkpoint, Membership};
 
-use crate::Validator;
 use crate::peers::Peers;
+use crate::{Validator, retention};
 
+/// See `Attestation.protocol`.
+const PROTOCOL: u32 = 1;
 const LATEST_CHECKPOINTS: usize = 32;
 const HEARTBEATS_PER_POLL: u32 = 2;
 
@@ -27,15 +29,24 @@ pub(crate) struct Evidence {
     pub(crate) heights: [u64; VALIDATORS],
     /// Whether two data validators report that they have no room.
     pub(crate) cell_is_full: bool,
+    pub(crate) all_offer_ticks: bool,
+    /// The highest protocol that each seat has reported.
+    protocols: [u32; VALIDATORS],
     /// Unverified.
     pub(crate) closing_certificates: Vec<Bytes>,
 }
 
 impl Evidence {
+    /// Whether all four can execute ticks and restores. Three could finalize a block that the fourth cannot apply.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.protocols.iter().all(|protocol| *protocol >= PROTOCOL)
+    }
+
     /// Takes one attestation per seat.
     fn update(&mut self, membership: &Membership, attestations: &[Attestation]) {
         let mut heights: BTreeMap<u64, BTreeMap<usize, &Checkpoint>> = BTreeMap::new();
         for (seat, attestation) in attestations.iter().enumerate() {
+            self.protocols[seat] = self.protocols[seat].max(attestation.protocol);
             if let Some(latest) = attestation.checkpoints.first() {
                 self.heights[seat] = latest.height;
             }
@@ -57,6 +68,7 @@ impl Evidence {
         }
         let full = attestations.iter().zip(&membership.members).filter(|(one, member)| one.full && !member.witness);
         self.cell_is_full = full.count() >= AGREEING;
+        self.all_offer_ticks = retention::is_unanimous(attestations);
         self.closing_certificates = attestations.iter().map(|one| one.closing_certificate.clone()).collect();
     }
 }
@@ -73,10 +85,16 @@ fn repeated<T: PartialEq>(mut items: impl Iterator<Item = T> + Clone) -> Option<
 /// This validator's latest checkpoints, and the one at `height`. Newest first.
 pub(crate) fn own(validator: &Validator, height: u64) -> Attestation {
     let closing_certificate = validator.closing_certificate.lock().clone();
-    let full = !validator.state.has_room();
+    let (full, tick) = (!validator.state.has_room(), validator.offered_tick());
     let chain = validator.state.chain.borrow();
     let heads = chain.heads().enumerate().filter(|(age, head)| *age < LATEST_CHECKPOINTS || head.height == height);
-    Attestation { checkpoints: heads.map(|(_, head)| head.checkpoint()).collect(), closing_certificate, full }
+    Attestation {
+        checkpoints: heads.map(|(_, head)| head.checkpoint()).collect(),
+        closing_certificate,
+        full,
+        protocol: PROTOCOL,
+        tick,
+    }
 }
 
 /// Keeps the validator's [`Evidence`] current.
@@ -105,6 +123,15 @@ mod tests {
         let mut evidence = Evidence::default();
         evidence.update(&membership(), &attestations);
         evidence
+    }
+
+    #[test]
+    fn a_cell_is_upgraded_once_its_last_validator_has_said_so() {
+        let mut evidence = Evidence::default();
+        for (protocols, expected) in [([1, 1, 1, 0], false), ([0, 1, 1, 1], true)] {
+            evidence.update(&membership(), &protocols.map(|protocol| Attestation { protocol, ..Default::default() }));
+            assert_eq!(evidence.is_upgraded(), expected);
+        }
     }
 
     #[test]

@@ -35,19 +35,29 @@ pub(crate) struct Block {
     /// The writes, and then the reads.
     pub(crate) requests: Vec<RequestId>,
     pub(crate) next: Option<Membership>,
+    pub(crate) tick: Option<wire::Tick>,
 }
 
 impl Block {
     pub(crate) fn decode(encoded: Bytes) -> Result<Self, Invalid> {
         require(encoded.len() <= MAX_BLOCK_BYTES, "the block is too large")?;
-        let wire::Block { height, parent, writes, reads, next } =
+        let wire::Block { height, parent, writes, reads, next, tick } =
             decoding::bounded(&encoded, &SUBMESSAGES, 8 * MAX_REQUESTS)?;
         require(writes.len() + reads.len() <= MAX_REQUESTS, "the block has too many requests")?;
         let reads = reads.iter().map(|id| decoding::hash(id).map(RequestId::Read));
         let requests = writes.iter().map(|write| write_id(write).map(RequestId::Write)).chain(reads);
         let requests = requests.collect::<Result<Vec<_>, _>>()?;
         require(requests.iter().collect::<HashSet<_>>().len() == requests.len(), "the block has a request twice")?;
-        Ok(Self { digest: sha256(&encoded), encoded, height, parent: decoding::hash(&parent)?, writes, requests, next })
+        Ok(Self {
+            digest: sha256(&encoded),
+            encoded,
+            height,
+            parent: decoding::hash(&parent)?,
+            writes,
+            requests,
+            next,
+            tick,
+        })
     }
 }
 
@@ -55,9 +65,18 @@ pub(crate) fn write_id(write: &Write) -> Result<Hash, Invalid> {
     Ok(sha256(&body(write)?.payload))
 }
 
-pub(crate) fn shipment(write: &Write) -> Result<Shipment, Invalid> {
-    let body = wire::WriteBody::decode(body(write)?.payload.clone()).map_err(|error| Invalid(error.to_string()))?;
-    body.shipment.ok_or_else(|| Invalid("the write has no shipment".to_owned()))
+pub(crate) fn decode_body(write: &Write) -> Result<wire::WriteBody, Invalid> {
+    wire::WriteBody::decode(body(write)?.payload.clone()).map_err(|error| Invalid(error.to_string()))
+}
+
+/// The write of a restore's page. It has no signature: a validator votes for it only if an admin sent it the same bytes.
+pub(crate) fn unsigned(payload: Bytes) -> Write {
+    Write { body: Some(wire::Signed { payload, ..Default::default() }), grants: Vec::new() }
+}
+
+pub(crate) fn is_unsigned(write: &Write) -> bool {
+    write.grants.is_empty()
+        && write.body.as_ref().is_some_and(|body| body.public_key.is_empty() && body.signature.is_empty())
 }
 
 /// Checks that two members, and so an honest one, admitted the writer's key. A leader alone cannot forge a write.
@@ -76,7 +95,7 @@ pub(crate) fn check_body(write: &Write, membership: &Membership) -> Result<Shipm
     let body = body(write)?;
     validation::check_write_size(&body.payload)?;
     require(Purpose::Write.verify(membership.cell.as_bytes(), body), "the writer's signature is not valid")?;
-    let shipment = shipment(write)?;
+    let shipment = decode_body(write)?.shipment.ok_or_else(|| Invalid("the write has no shipment".to_owned()))?;
     validation::check_shipment(&shipment).map(|()| shipment)
 }
 

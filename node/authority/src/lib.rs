@@ -20,6 +20,7 @@ mod membership;
 mod mempool;
 mod options;
 mod peers;
+mod retention;
 mod service;
 mod state;
 mod status;

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use thermocline_engine::{Clock, SystemClock};
+
 /// The configuration of a validator. Its peers come from the operator at run time.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -21,6 +23,10 @@ pub struct Options {
     pub block_store_bytes: u64,
     /// The size above which the blocks that a peer still needs are deleted too. That peer then transfers state. Default: 4 GiB.
     pub max_block_store_bytes: u64,
+    /// How long a version is kept after it was overwritten or deleted. All four validators must agree. Default: forever.
+    pub retention: Option<Duration>,
+    /// The time since the Unix epoch. Only retention reads it. Default: the system's clock.
+    pub wall_clock: fn() -> Duration,
 }
 
 impl Options {
@@ -35,6 +41,12 @@ impl Options {
             heartbeat: Duration::from_secs(1),
             block_store_bytes: 256 << 20,
             max_block_store_bytes: 4 << 30,
+            retention: None,
+            wall_clock: system_time,
         }
     }
+}
+
+fn system_time() -> Duration {
+    SystemClock::default().wall()
 }

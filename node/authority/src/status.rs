@@ -39,6 +39,8 @@ pub struct Statistics {
     pub rebuilds: u64,
     /// The size of the rows that state transfers received.
     pub transferred_bytes: u64,
+    /// The first height that retention has left readable.
+    pub oldest_height: u64,
 }
 
 impl Validator {
@@ -95,9 +97,11 @@ impl Validator {
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let oldest_height = self.state.head().map_or(0, |head| head.data.pruning.oldest_height);
         Statistics {
             block_store_bytes: self.blocks.bytes(),
             mempool_bytes: self.mempool.lock().bytes() as u64,
+            oldest_height,
             changes: read(&self.counters.changes),
             nullified_views: read(&self.counters.nullified_views),
             faults: read(&self.counters.faults),

@@ -8,7 +8,7 @@ use futures::future::try_join;
 use prost::Message;
 use thermocline_authority_client::signing::sha256;
 use thermocline_proto::authority::v1::{Attestation, Membership, Page, PageRequest};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::Validator;
 use crate::error::{Error, Result};
@@ -55,7 +55,12 @@ pub(crate) async fn attempt(validator: &Arc<Validator>, peers: &Peers) -> Result
 impl Transfer<'_> {
     async fn run(self) -> Result<(), Failure> {
         let head = Head::decode(&self.agreed_head().await?)?;
-        let after = self.validator.state.head().map_or(0, |head| head.height);
+        let mut after = self.validator.state.head().map_or(0, |head| head.height);
+        // Pages do not list the rows that retention has dropped.
+        if head.data.pruning.dropped_at > after && !self.validator.options.witness {
+            self.validator.blocking(|validator| validator.state.clear()).await?;
+            after = 0;
+        }
         tracing::info!(from = after, to = head.height, "state transfer started");
         let mut next = (!self.validator.options.witness).then(Bytes::new);
         while let Some(cursor) = next {
@@ -89,7 +94,7 @@ impl Transfer<'_> {
             match try_join(self.sender.page(self.keys, request.clone()), digest).await {
                 Ok((page, digest)) if digest == sha256(&page)[..] => return Ok(page),
                 Ok(_) => return Err(Status::data_loss("the sources have different rows")),
-                Err(status) if attempts == PAGE_ATTEMPTS => return Err(status),
+                Err(status) if attempts == PAGE_ATTEMPTS || status.code() == Code::Aborted => return Err(status),
                 Err(_) => attempts += 1,
             }
             tokio::time::sleep(self.validator.options.heartbeat).await;

@@ -53,6 +53,7 @@ pub struct Validator {
     pub(crate) counters: Counters,
     pub(crate) started: Instant,
     pub(crate) last_applied: Mutex<Option<Instant>>,
+    pub(crate) last_exported: Mutex<Option<Instant>>,
     pub(crate) tasks: TaskTracker,
     pub(crate) stopped: CancellationToken,
 }
@@ -83,6 +84,7 @@ impl Validator {
             counters: Counters::default(),
             started: Instant::now(),
             last_applied: Mutex::default(),
+            last_exported: Mutex::default(),
             tasks: TaskTracker::new(),
             stopped: CancellationToken::new(),
         }))

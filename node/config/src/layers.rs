@@ -1,6 +1,7 @@
 //! The sections of the configuration file that select a node's layer and its optional services.
 
 use std::net::SocketAddr;
+use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,9 @@ pub struct AuthorityConfig {
     /// Whether the validator only votes, and stores no records.
     #[serde(default)]
     pub witness: bool,
+    /// How long a version is kept after it was overwritten or deleted. All four validators must agree. Default: forever.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_seconds: Option<NonZeroU64>,
 }
 
 /// Makes an Active node ship its committed changes to the Authority layer.

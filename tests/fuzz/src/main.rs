@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 static TARGET: LazyLock<fn(&[u8])> =
     LazyLock::new(|| match std::env::var("FUZZ_TARGET").unwrap_or_default().as_str() {
+        "cell-backup" => thermocline_backup::fuzz::cell_backup,
         "chain-file" => thermocline_fuzz::chain_file,
         "export-manifest" => thermocline_engine::fuzz::export_manifest,
         "heat-digest" => thermocline_fuzz::heat_digest,

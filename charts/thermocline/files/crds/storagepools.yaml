@@ -100,6 +100,15 @@ spec:
                 x-kubernetes-validations:
                 - message: 'cluster cannot be changed: delete and re-create the object, or create a new one'
                   rule: self == oldSelf
+              historyRetention:
+                description: |-
+                  How long an Authority pool keeps a version after it was overwritten or deleted, at least `1m`. Defaults to forever.
+                  Changing it restarts the validators.
+                pattern: ^\+?(0|(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)){1,8})$
+                type: string
+                x-kubernetes-validations:
+                - message: must be at least 1m
+                  rule: duration(self) >= duration('1m')
               layer:
                 default: Active
                 description: |-

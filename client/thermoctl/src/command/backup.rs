@@ -113,8 +113,7 @@ impl<'a> Command<'a> {
 
     async fn take(&self, name: Option<BackupName>) -> Ended {
         let id = random_id();
-        let name = name.map_or_else(|| format!("{}-{id:.4}", Timestamp::now().strftime("%Y%m%d-%H%M%S")).parse(), Ok);
-        let request = BackupRequest::new(name.map_err(|error| failure("the backup", &error))?, id);
+        let request = BackupRequest::new(name_or_time(name, &id)?, id);
         let cluster = self.cluster().await?;
         let work = Box::pin(thermocline_backup::back_up(&cluster, &self.repository, &request, Timestamp::now));
         let summary = self.follow("the backup", work).await?;
@@ -205,6 +204,11 @@ pub(super) async fn follow<T>(
         bar.set_position(percent.into());
         bar.set_message(line);
     }
+}
+
+pub(super) fn name_or_time(name: Option<BackupName>, id: &str) -> Result<BackupName, CommandError> {
+    let name = name.map_or_else(|| format!("{}-{id:.4}", Timestamp::now().strftime("%Y%m%d-%H%M%S")).parse(), Ok);
+    name.map_err(|error| failure("the backup", &error))
 }
 
 /// The standard library seeds this hasher from the operating system.

@@ -7,7 +7,7 @@ use thermocline_backup::Location;
 use thermocline_crds::v1alpha1::LAYER_LABEL;
 
 use super::kubectl::Kubectl;
-use crate::cli::AnyCommand;
+use crate::cli::{AnyCommand, AuthorityCommand};
 use crate::output::{Format, Printer};
 use crate::relay::Settings;
 use crate::{CommandError, ExitCode, PROGRAM};
@@ -78,9 +78,9 @@ pub(super) fn run_in_pod(
                         .to_owned(),
                 ));
         }
-        Ok((parsed, _)) => match parsed.command {
-            AnyCommand::Authority(arguments) => (None, Some(arguments)),
-            other => (relayed_settings(other)?, None),
+        Ok((parsed, _)) => match (relayed_settings(&parsed.command)?, parsed.command) {
+            (relayed, AnyCommand::Authority(arguments)) => (relayed, Some(arguments)),
+            (relayed, _) => (relayed, None),
         },
         Err(error) if ["backup", "restore", "verify", "authority"].contains(&command.as_str()) => {
             return Ok(crate::explained(&error));
@@ -96,7 +96,7 @@ pub(super) fn run_in_pod(
         code: ExitCode::Unavailable,
     })?;
     let nodes = kubectl.json(&["get", "storagenodes.thermocline.dev"])?;
-    let endpoints = match authority {
+    let endpoints = match &authority {
         Some(arguments) => validators(&nodes, &store, arguments.pool.as_deref())?,
         // All of them: figures are of each node.
         None => endpoints(&nodes, &store),
@@ -108,8 +108,11 @@ pub(super) fn run_in_pod(
         vec!["exec", if terminal { "-it" } else { "-i" }, pod, "--container=node", "--", "/bin/thermoctl"];
     arguments.extend(["--endpoints", &endpoints, "--output", format.name()]);
     arguments.push(command);
+    // The flag must follow the subcommand of `authority`.
+    let flag_at = if authority.is_some() { rest.iter().take_while(|word| *word != "--").count() } else { 0 };
+    arguments.extend(rest[..flag_at].iter().map(String::as_str));
     arguments.extend(relayed.is_some().then_some("--relayed"));
-    arguments.extend(rest.iter().map(String::as_str));
+    arguments.extend(rest[flag_at..].iter().map(String::as_str));
     // kubectl ends with the exit code of what ran in the pod.
     Ok(ExitCode::of(match relayed {
         Some((settings, asks)) => kubectl.relaying(&arguments, settings, asks)?,
@@ -118,11 +121,16 @@ pub(super) fn run_in_pod(
 }
 
 /// The settings of a command that opens a repository, and whether it asks for a confirmation.
-fn relayed_settings(command: AnyCommand) -> Result<Option<(Settings, bool)>, CommandError> {
+fn relayed_settings(command: &AnyCommand) -> Result<Option<(Settings, bool)>, CommandError> {
     let (repository, asks) = match command {
-        AnyCommand::Backup(arguments) => (arguments.repository, false),
-        AnyCommand::Verify(arguments) => (arguments.repository, false),
-        AnyCommand::Restore(arguments) => (arguments.repository, arguments.replace && !arguments.yes),
+        AnyCommand::Backup(arguments) => (&arguments.repository, false),
+        AnyCommand::Verify(arguments) => (&arguments.repository, false),
+        AnyCommand::Restore(arguments) => (&arguments.repository, arguments.replace && !arguments.yes),
+        AnyCommand::Authority(arguments) => match &arguments.command {
+            AuthorityCommand::Backup(arguments) => (&arguments.repository, false),
+            AuthorityCommand::Restore(arguments) => (&arguments.repository, false),
+            _ => return Ok(None),
+        },
         _ => return Ok(None),
     };
     let location = repository.url.parse::<Location>().map_err(|error| CommandError::Usage(error.to_string()))?;
@@ -132,7 +140,7 @@ fn relayed_settings(command: AnyCommand) -> Result<Option<(Settings, bool)>, Com
                 .to_owned(),
         ));
     }
-    Ok(Some((Settings::local(&repository)?, asks)))
+    Ok(Some((Settings::local(repository)?, asks)))
 }
 
 fn nodes_of<'a>(nodes: &'a Value, store: &'a str) -> impl Iterator<Item = &'a Value> {

@@ -36,7 +36,8 @@ impl Voter {
         let Some(height) = self.height_after(parent).await? else { return Ok(parent) };
         let ordered = self.unapplied_requests(parent).await?;
         let content = timeout_at(deadline, self.content(height, ordered)).await.unwrap_or_default();
-        let block = wire::Block { height, parent: parent.to_vec().into(), ..content };
+        let block =
+            wire::Block { height, parent: parent.to_vec().into(), tick: self.validator.proposed_tick(), ..content };
         let store = move |validator: &Validator| {
             let block = Arc::new(Block::decode(block.encode_to_vec().into())?);
             validator.blocks.put(&block, Fsync::Yes).map(|()| block.digest)
@@ -116,6 +117,7 @@ impl Voter {
     /// they have pushed the blocks that a restarting validator needs out of the block stores.
     fn is_wanted(&self, block: &Block, stale: &[RequestId]) -> bool {
         (block.next.is_none() || block.next == self.approved_successor())
+            && block.tick.is_none_or(|tick| self.validator.accepts_tick(tick))
             && stale.iter().all(|id| self.validator.mempool.lock().checked(id, self.epoch.number()).is_some())
     }
 
@@ -156,13 +158,16 @@ impl Voter {
     }
 }
 
-/// Returns the writes that can never apply and have no caller here. The witness finds none, but every quorum has an honest data validator.
+/// Returns the writes that need a caller here: the pages of a restore, and shipments that can never apply. The witness finds none of
+/// the latter, but every quorum has an honest data validator.
 fn check(validator: &Validator, epoch: &Epoch, block: &Block, place: (u64, Hash)) -> Result<Vec<RequestId>, Invalid> {
     require((block.height, block.parent) == place, "it does not extend its parent")?;
     let (head, mut stale) = (validator.state.head(), Vec::new());
     for (write, id) in block.writes.iter().zip(&block.requests) {
         let checked = validator.mempool.lock().checked(id, epoch.number());
-        if checked.as_ref() != Some(write) {
+        if block::is_unsigned(write) {
+            stale.push(*id);
+        } else if checked.as_ref() != Some(write) {
             block::check_grants(write, &epoch.membership)?;
             let shipment = block::check_body(write, &epoch.membership)?;
             if head.as_ref().is_some_and(|head| head.data.positions.have_passed(&shipment)) {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use thermocline_authority_client::MAX_MESSAGE_BYTES;
 use thermocline_authority_client::signing::Purpose;
 use thermocline_proto::authority::v1::Signed;
+use thermocline_proto::authority::v1::authority_restore_server::AuthorityRestoreServer;
 use thermocline_proto::authority::v1::authority_server::AuthorityServer;
 use thermocline_proto::authority::v1::query::Kind;
 use thermocline_proto::authority::v1::validator_admin_server::ValidatorAdminServer;
@@ -34,7 +35,7 @@ type Reply<T> = Result<Response<T>, Status>;
 pub type Authorize = fn(&Extensions, &Kind) -> Result<(), Status>;
 
 /// The services of a validator. The server must restrict `Enroll` and `Submit` to Active nodes, `SetMembership` to the operator, and the peer
-/// service to validators.
+/// service to validators. `Restore` is for admins.
 #[derive(Clone)]
 pub struct Service {
     validator: Arc<Validator>,
@@ -57,6 +58,12 @@ impl Service {
     #[must_use]
     pub fn client_service(&self) -> AuthorityServer<Self> {
         AuthorityServer::new(self.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// The service of the client port that loads a backup.
+    #[must_use]
+    pub fn restore_service(&self) -> AuthorityRestoreServer<Self> {
+        AuthorityRestoreServer::new(self.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Adds the services for the operator and the other validators.

@@ -50,6 +50,9 @@ impl ValidatorPeer for Service {
         self.work(move |service| {
             let page =
                 service.validator.state.view(request.through).page(&request.cursor, request.after)?.encode_to_vec();
+            if !service.validator.state.has_all_rows_of(request.through) {
+                return Err(Status::aborted("it has pruned rows since that height"));
+            }
             let payload = if request.digest_only { sha256(&page).to_vec() } else { page };
             service.sign(Purpose::Page, &request.encode_to_vec(), payload)
         })

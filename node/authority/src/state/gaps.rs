@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use thermocline_authority_client::Change;
 use thermocline_authority_client::validation::MAX_VERSIONS;
-use thermocline_engine::Snapshot;
-use thermocline_proto::authority::v1::Gap;
+use thermocline_engine::{KeyRange, Snapshot};
+use thermocline_proto::authority::v1::{Gap, Row};
 
 use super::View;
 use super::layout::{self, Table};
@@ -46,7 +46,7 @@ impl View<'_> {
 
     /// A key that a resync delivered has had its version since, so its gap ends there.
     fn gap(self, snapshot: &Snapshot<'_>, key: &[u8], after: u64, through: u64) -> Result<Option<Gap>> {
-        let Some(resynced_at) = self.height_of(&Table::Kept.row(key, through))? else {
+        let Some(kept) = self.first(snapshot, KeyRange::single(&Table::Kept.row(key, through)))? else {
             return Ok((after > 0).then_some(Gap { after, before: through }));
         };
         let mut versions = self.changes(snapshot, Table::Versions.up_to(key, through));
@@ -56,7 +56,17 @@ impl View<'_> {
             return Ok(Some(Gap { after, before }));
         }
         // Shippers of format 2 record no gap. If the resync brought a new version, all since the one before it may be missing.
-        let is_new = self.height_of(&Table::Versions.row(key, before))? == Some(resynced_at);
+        let is_new = self.brought_version(snapshot, &kept)?;
         Ok(Some(Gap { after: next_version()?.unwrap_or(0), before }).filter(|_| is_new))
+    }
+
+    /// Whether the resync that wrote a row of [`Table::Kept`] also wrote the key's last version up to then.
+    ///
+    /// A restore changes the heights of rows, so an export puts the answer into the row.
+    pub(super) fn brought_version(self, snapshot: &Snapshot<'_>, kept: &Row) -> Result<bool> {
+        if let Some(answer) = kept.value.first() {
+            return Ok(*answer != 0);
+        }
+        Ok(self.first(snapshot, layout::versions_of_kept(&kept.key))?.is_some_and(|row| row.height == kept.height))
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 use thermocline_authority_client::signing::{Hash, sha256};
 use thermocline_authority_client::validation::check_membership;
-use thermocline_proto::authority::v1::{self as wire, Checkpoint, Membership};
+use thermocline_proto::authority::v1::{self as wire, Checkpoint, Membership, Pruning, Restored};
 
 use super::positions::Positions;
 use crate::block::Block;
@@ -43,6 +43,18 @@ pub(crate) struct Data {
     pub(crate) state_hash: Bytes,
     pub(crate) positions: Positions,
     pub(crate) scrub_cursor: Bytes,
+    pub(crate) pruning: Pruning,
+    pub(crate) restored: Option<Restored>,
+}
+
+impl Data {
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.restored.as_ref().is_some_and(|restored| restored.next.is_some())
+    }
+
+    pub(super) fn version_floor(&self) -> u64 {
+        self.restored.as_ref().map_or(0, |restored| restored.version_floor)
+    }
 }
 
 impl Head {
@@ -70,18 +82,21 @@ impl Head {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let Data { state_hash, positions: Positions(positions), scrub_cursor } = self.data.clone();
+        let Data { state_hash, positions: Positions(positions), scrub_cursor, pruning, restored } = self.data.clone();
+        // Until it is used, the encoding and so the state hash are those of validators that lack the field.
+        let pruning = Some(pruning).filter(|pruning| *pruning != Pruning::default());
         let epoch = Some(wire::Epoch {
             membership: Some(self.epoch.membership.clone()),
             base_height: self.epoch.base_height,
             base_block: self.epoch.base_block.to_vec().into(),
         });
         let (height, block) = (self.height, self.block.to_vec().into());
-        wire::Head { height, block, epoch, state_hash, positions, scrub_cursor }.encode_to_vec()
+        wire::Head { height, block, epoch, state_hash, positions, scrub_cursor, pruning, restored }.encode_to_vec()
     }
 
     pub(crate) fn decode(encoded: &[u8]) -> Result<Self> {
-        let wire::Head { height, block, epoch, state_hash, positions, scrub_cursor } = wire::Head::decode(encoded)?;
+        let wire::Head { height, block, epoch, state_hash, positions, scrub_cursor, pruning, restored } =
+            wire::Head::decode(encoded)?;
         let wire::Epoch { membership, base_height, base_block } = epoch.unwrap_or_default();
         let membership = membership.unwrap_or_default();
         check_membership(&membership)?;
@@ -89,7 +104,13 @@ impl Head {
             height,
             block: decoding::hash(&block)?,
             epoch: Arc::new(Epoch { membership, base_height, base_block: decoding::hash(&base_block)? }),
-            data: Data { state_hash, positions: Positions(positions), scrub_cursor },
+            data: Data {
+                state_hash,
+                positions: Positions(positions),
+                scrub_cursor,
+                pruning: pruning.unwrap_or_default(),
+                restored,
+            },
         })
     }
 }

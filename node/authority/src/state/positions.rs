@@ -59,6 +59,12 @@ impl Positions {
     }
 }
 
+/// The position of a key in sorted, disjoint ranges.
+pub(super) fn position_of(ranges: &[Position], key: &[u8]) -> u64 {
+    let range = ranges.get(ranges.partition_point(|range| range.end[..] <= *key));
+    range.filter(|range| range.start[..] <= *key).map_or(0, |range| range.position)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

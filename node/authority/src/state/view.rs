@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use thermocline_authority_client::{Change, ChangeKind, KeyVersion};
+use thermocline_authority_client::{Change, ChangeKind, KeyVersion, is_lost};
 use thermocline_engine::{Engine, KeyRange, ScanOptions, Snapshot};
 use thermocline_proto::authority::v1::{Fetched, HistoryQuery, Page, Row};
 
@@ -10,7 +10,7 @@ use super::layout::{self, Table};
 use crate::error::Result;
 
 // Validators compare answers and pages, so these limits are part of the protocol.
-const ANSWER_BYTES: usize = 4 << 20;
+pub(super) const ANSWER_BYTES: usize = 4 << 20;
 const PAGE_BYTES: usize = 2 << 20;
 const PAGE_ROWS: usize = 4096;
 
@@ -45,12 +45,7 @@ impl View<'_> {
     }
 
     pub(super) fn contains(self, row: &[u8]) -> Result<bool> {
-        Ok(self.height_of(row)?.is_some())
-    }
-
-    /// The height that wrote a row.
-    pub(super) fn height_of(self, row: &[u8]) -> Result<Option<u64>> {
-        Ok(self.engine.peek(row)?.map(|record| record.version).filter(|height| *height <= self.height))
+        Ok(self.engine.peek(row)?.is_some_and(|record| record.version <= self.height))
     }
 
     pub(super) fn fetch(self, versions: &[KeyVersion]) -> Result<Vec<Fetched>> {
@@ -70,9 +65,17 @@ impl View<'_> {
         let delete =
             |version| Change { kind: ChangeKind::Delete.into(), key: key.clone(), version, ..Change::default() };
         let history = versions.into_iter().zip(deletions).flat_map(|(change, deletion)| {
-            deletion.filter(|_| change.kind() == ChangeKind::Put).map(delete).into_iter().chain([change])
+            deletion.filter(|_| leaves_record(&change)).map(delete).into_iter().chain([change])
         });
         Ok(history.take(*limit as usize).collect())
+    }
+
+    /// The version, up to `max_version`, at which a key's last change left it without a record.
+    pub(super) fn deleted_at(self, snapshot: &Snapshot<'_>, last: &Change, max_version: u64) -> Result<Option<u64>> {
+        if !leaves_record(last) {
+            return Ok(Some(last.version));
+        }
+        Ok(self.range_deletions(snapshot, &last.key, max_version, std::slice::from_ref(last))?.pop().flatten())
     }
 
     /// For each of a key's versions, newest first: the first range delete that hit it before the next version did.
@@ -85,6 +88,15 @@ impl View<'_> {
     ) -> Result<Vec<Option<u64>>> {
         let mut deletions: Vec<Option<u64>> = vec![None; versions.len()];
         for bucket in layout::buckets(key) {
+            // Scans and sweeps come here for every key, and most buckets are empty.
+            if snapshot
+                .peek_scan(&Table::RangeDeletes.under(bucket), ScanOptions::default())
+                .next()
+                .transpose()?
+                .is_none()
+            {
+                break;
+            }
             for range in self.changes(snapshot, Table::RangeDeletes.up_to(bucket, max_version)) {
                 let Change { key: start, end, version, .. } = range?;
                 let Err(index) = versions.binary_search_by(|change| version.cmp(&change.version)) else { continue };
@@ -98,22 +110,37 @@ impl View<'_> {
     }
 
     pub(super) fn changes(self, snapshot: &Snapshot<'_>, rows: KeyRange) -> impl Iterator<Item = Result<Change>> {
+        self.rows(snapshot, rows).map(|row| Ok(Change::decode(row?.value)?))
+    }
+
+    pub(super) fn first(self, snapshot: &Snapshot<'_>, rows: KeyRange) -> Result<Option<Row>> {
+        self.rows(snapshot, rows).next().transpose()
+    }
+
+    pub(super) fn rows(self, snapshot: &Snapshot<'_>, rows: KeyRange) -> impl Iterator<Item = Result<Row>> {
         let scan = snapshot.peek_scan(&rows, ScanOptions::default());
         let visible = scan.filter(move |entry| !entry.as_ref().is_ok_and(|(_, record)| record.version > self.height));
-        visible.map(|entry| Ok(Change::decode(Bytes::from(entry?.1.value))?))
+        visible.map(|entry| {
+            let (key, record) = entry?;
+            Ok(Row { key, value: record.value.into(), height: record.version })
+        })
     }
 
     /// Restores the fields that the row leaves out.
-    fn complete(self, key: &Bytes, mut change: Change) -> Result<Change> {
+    pub(super) fn complete(self, key: &Bytes, mut change: Change) -> Result<Change> {
         if change.value.is_empty() && change.kind() == ChangeKind::Put {
             change.value = self.get(&Table::LargeValues.row(key, change.version))?.unwrap_or_default();
         }
         Ok(Change { key: key.clone(), ..change })
     }
 
-    fn get(self, row: &[u8]) -> Result<Option<Bytes>> {
+    pub(super) fn get(self, row: &[u8]) -> Result<Option<Bytes>> {
         Ok(self.engine.get(row)?.filter(|record| record.version <= self.height).map(|record| record.value.into()))
     }
+}
+
+pub(super) fn leaves_record(change: &Change) -> bool {
+    change.kind() == ChangeKind::Put || is_lost(change)
 }
 
 fn fill_answer<T: Message>(mut items: impl Iterator<Item = Result<T>>) -> Result<Vec<T>> {

@@ -5,15 +5,15 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use prost::Message;
 use thermocline_authority_client::signing::{Purpose, sha256};
-use thermocline_authority_client::{Error, Shipped};
+use thermocline_authority_client::{Error, ScanQuery, Shipped};
 use thermocline_proto::authority::v1::validator_peer_client::ValidatorPeerClient;
-use thermocline_proto::authority::v1::{Frame, Membership, Write};
+use thermocline_proto::authority::v1::{ExportPage, Frame, Membership, Write, WriteBody};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::cell::{Cell, until, version};
 use super::fixtures::{put, shipment, signer, write};
 use super::proxy::{FAULTY, Fault};
-use crate::block::{RequestId, write_id};
+use crate::block::{RequestId, unsigned, write_id};
 
 const HONEST: [usize; 3] = [1, 2, 3];
 /// Enough writes for the faulty validator to lead several times.
@@ -73,6 +73,8 @@ async fn a_liar_is_outvoted_and_reported() {
     let mut cell = Cell::new().bootstrap().await;
     cell.inject(Fault::Lies);
     cell.write(ROUNDS).await;
+    let page = cell.client.scan(ScanQuery { limit: 9, ..ScanQuery::default() }).await.unwrap();
+    assert_eq!(page.records, [version(cell.position)]);
     for seat in HONEST {
         until("the liar is reported", || cell.validator(seat).status().quarantined == ["v0"]).await;
         assert_eq!(cell.validator(seat).statistics().rebuilds, 0);
@@ -164,5 +166,19 @@ async fn a_stream_needs_a_members_proof_for_this_challenge_and_receiver() {
     }
     assert_eq!(accepted, [true, false, false, false]);
     drop(member);
+    cell.finish(&HONEST).await;
+}
+
+#[suite::long]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_cannot_restore_by_itself() {
+    let mut cell = Cell::new();
+    (0..4).for_each(|seat| cell.start(seat));
+    cell.declare(1).await;
+    let body = WriteBody { restore: Some(ExportPage::default()), version_floor: u64::MAX, ..WriteBody::default() };
+    let (pending, height) = (smuggle(&cell, unsigned(body.encode_to_vec().into())), cell.validator(1).state.height());
+    until("it has led twice", || cell.validator(1).state.height() > height + 2 * ROUNDS).await;
+    drop(pending);
+    cell.write(1).await;
     cell.finish(&HONEST).await;
 }

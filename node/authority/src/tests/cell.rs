@@ -37,6 +37,7 @@ pub(super) struct Cell {
     pub(super) membership: Membership,
     pub(super) client: Client,
     pub(super) max_block_store_bytes: u64,
+    pub(super) retention: Option<Duration>,
     /// The key `k` has the versions from 1 to this.
     pub(super) position: u64,
     processes: Vec<Process>,
@@ -81,6 +82,7 @@ impl Cell {
             membership,
             client: Client::new(CELL, &addresses, &Dialer::default()).unwrap().with_timeout(TIMEOUT),
             max_block_store_bytes: 64 << 20,
+            retention: None,
             position: 0,
             processes: Vec::new(),
             engines: tempfile::tempdir().unwrap(),
@@ -137,6 +139,7 @@ impl Cell {
             heartbeat: HEARTBEAT,
             block_store_bytes: 128 << 10,
             max_block_store_bytes: self.max_block_store_bytes,
+            retention: self.retention,
             ..defaults
         };
         let (validator, stop) = (Validator::open(options, engine(records)).unwrap(), CancellationToken::new());
@@ -182,10 +185,15 @@ impl Cell {
     }
 
     /// Checks that exactly the acknowledged writes exist, and that the seats have one chain and one state. Then stops the cell.
-    pub(super) async fn finish(mut self, seats: &[usize]) {
+    pub(super) async fn finish(self, seats: &[usize]) {
         let expected: Vec<_> = (1..=self.position).rev().map(version).collect();
         assert_eq!(self.client.history("k".into(), u64::MAX, 1024).await.unwrap(), expected);
         self.fetch_first_version().await.unwrap();
+        self.close(seats).await;
+    }
+
+    /// Checks that the seats have one chain and one state. Then stops the cell.
+    pub(super) async fn close(mut self, seats: &[usize]) {
         self.assert_agreement(seats).await;
         for seat in 0..4 {
             self.stop(seat).await;

@@ -44,7 +44,7 @@ pub(crate) fn shipment(through: u64, changes: Vec<Change>) -> Shipment {
 }
 
 pub(crate) fn write(shipment: Shipment, granters: &[&Signer]) -> Write {
-    let (writer, body) = (signer(9), wire::WriteBody { nonce: Bytes::new(), shipment: Some(shipment) });
+    let (writer, body) = (signer(9), wire::WriteBody { shipment: Some(shipment), ..Default::default() });
     Write {
         body: Some(writer.sign(Purpose::Write, CELL.as_bytes(), body.encode_to_vec())),
         grants: granters.iter().map(|one| one.sign(Purpose::Grant, CELL.as_bytes(), writer.public_key())).collect(),

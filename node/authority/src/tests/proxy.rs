@@ -206,7 +206,7 @@ impl Authority for Proxy {
             return self.sign(
                 Purpose::Answer,
                 &request.get_ref().query,
-                Answer { values, history, ..Answer::default() },
+                Answer { values, history, scan: Some(ScanPage::default()), ..Answer::default() },
             );
         }
         if self.injects(Fault::Relays) {

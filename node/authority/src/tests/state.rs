@@ -7,33 +7,50 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use thermocline_authority_client::{Change, ChangeKind, KeyVersion, Shipment};
 use thermocline_proto::authority::v1::query::Kind;
-use thermocline_proto::authority::v1::{FetchQuery, Gap, HistoryQuery};
+use thermocline_proto::authority::v1::{FetchQuery, Gap, HistoryQuery, ScanQuery};
 use thermocline_proto::v1::RecordType;
 
 use super::fixtures::{block, engine, membership, put, shipment, write};
 use crate::state::{Head, State};
 
-fn new_state(directory: &tempfile::TempDir) -> State {
+pub(super) fn new_state(directory: &tempfile::TempDir) -> State {
     let state = State::open(engine(directory.path()), false).unwrap();
     state.install(Head::genesis(membership())).unwrap();
     state
 }
 
-fn apply(state: &State, shipments: Vec<Shipment>) -> Vec<bool> {
+pub(super) fn apply(state: &State, shipments: Vec<Shipment>) -> Vec<bool> {
     let (head, writes) = (state.head().unwrap(), shipments.into_iter().map(|one| write(one, &[])).collect());
     state.apply(&head, &block(head.height + 1, head.block, writes)).unwrap().applied
 }
 
-fn history(state: &State, head: &Head, key: &Bytes, max_version: u64, limit: u32) -> Vec<Change> {
+pub(super) fn history(state: &State, head: &Head, key: &Bytes, max_version: u64, limit: u32) -> Vec<Change> {
     state.answer(head, &Kind::History(HistoryQuery { key: key.clone(), max_version, limit })).unwrap().history
 }
 
-fn delete(key: &Bytes, version: u64) -> Change {
+pub(super) fn delete(key: &Bytes, version: u64) -> Change {
     Change { kind: ChangeKind::Delete.into(), ..put(key.clone(), version, "") }
 }
 
+/// Reads in pages of two.
+pub(super) fn scan(state: &State, start: &Bytes, end: &Bytes, height: u64) -> Vec<Change> {
+    let mut query = ScanQuery { start: start.clone(), end: end.clone(), height, limit: 2, cursor: Bytes::new() };
+    let mut records: Vec<Change> = Vec::new();
+    loop {
+        let page = state.answer(&state.head().unwrap(), &Kind::Scan(query.clone())).unwrap().scan.unwrap();
+        assert!(page.records.len() <= 2);
+        records.extend(page.records);
+        if page.next.is_empty() {
+            assert!(records.is_sorted_by_key(|record| record.key.slice(..record.key.len().min(1024))));
+            records.sort_by_key(|record| record.key.clone());
+            return records;
+        }
+        query.cursor = page.next;
+    }
+}
+
 /// Each key's changes, oldest first.
-struct Model(BTreeMap<Bytes, Vec<Change>>);
+pub(super) struct Model(pub(super) BTreeMap<Bytes, Vec<Change>>);
 
 impl Model {
     fn delete_where(&mut self, version: u64, matches: impl Fn(&Bytes) -> bool) {
@@ -67,16 +84,37 @@ impl Model {
     }
 }
 
-#[test]
-fn histories_match_a_model_at_every_version_and_height() {
+/// A state with 120 random changes. The version of each is its height.
+pub(super) fn random_state(directory: &tempfile::TempDir) -> (State, Model) {
     let long = |last| [vec![0; 4095], vec![last]].concat();
     let short = [&b"a"[..], b"a\0", b"a\0\0\xff", b"ab", b"abc", b"b"].map(<[u8]>::to_vec);
     let mut model = Model(short.into_iter().chain([long(1), long(2)]).map(|key| (key.into(), Vec::new())).collect());
-    let (directory, mut random) = (tempfile::tempdir().unwrap(), ChaCha8Rng::seed_from_u64(1));
-    let state = new_state(&directory);
+    let (state, mut random) = (new_state(directory), ChaCha8Rng::seed_from_u64(1));
     for version in 1..=120 {
         assert_eq!(apply(&state, vec![model.step(&mut random, version)]), [true]);
     }
+    (state, model)
+}
+
+#[test]
+fn scans_match_a_model_at_every_height() {
+    let (directory, mut random) = (tempfile::tempdir().unwrap(), ChaCha8Rng::seed_from_u64(2));
+    let (state, model) = random_state(&directory);
+    for height in 1..=120 {
+        let last = model.0.values().filter_map(|changes| changes.iter().rfind(|change| change.version <= height));
+        let mut expected: Vec<_> = last.filter(|change| change.kind() == ChangeKind::Put).cloned().collect();
+        assert_eq!(scan(&state, &Bytes::new(), &Bytes::new(), height), expected);
+        let mut bounds = [(); 2].map(|()| model.0.keys().nth(random.random_range(0..model.0.len())).unwrap());
+        bounds.sort();
+        expected.retain(|change| (bounds[0]..bounds[1]).contains(&&change.key));
+        assert_eq!(scan(&state, bounds[0], bounds[1], height), expected);
+    }
+}
+
+#[test]
+fn histories_match_a_model_at_every_version_and_height() {
+    let (directory, mut random) = (tempfile::tempdir().unwrap(), ChaCha8Rng::seed_from_u64(2));
+    let (state, model) = random_state(&directory);
     for (key, changes) in &model.0 {
         for version in 0..=120 {
             let limit = random.random_range(1..8);
@@ -89,7 +127,7 @@ fn histories_match_a_model_at_every_version_and_height() {
 }
 
 /// Ships up to position 10, and resyncs at 30.
-fn resynced(directory: &tempfile::TempDir, records_the_gap: bool) -> State {
+pub(super) fn resynced(directory: &tempfile::TempDir, records_the_gap: bool) -> State {
     let state = new_state(directory);
     let first = vec![put("changed", 2, "first"), put("same", 3, "old"), put("same", 5, "new"), put("deleted", 4, "")];
     assert_eq!(apply(&state, vec![Shipment { after: 0, ..shipment(10, first) }]), [true]);
@@ -100,7 +138,7 @@ fn resynced(directory: &tempfile::TempDir, records_the_gap: bool) -> State {
     state
 }
 
-fn gaps(state: &State, key: &'static str, max_version: u64, limit: u32) -> Vec<(u64, u64)> {
+pub(super) fn gaps(state: &State, key: &'static str, max_version: u64, limit: u32) -> Vec<(u64, u64)> {
     let query = Kind::History(HistoryQuery { key: key.into(), max_version, limit });
     let gaps = state.answer(&state.head().unwrap(), &query).unwrap().gaps;
     gaps.into_iter().map(|Gap { after, before }| (after, before)).collect()

@@ -18,7 +18,7 @@ pub(super) fn classify(path: &str) -> Option<(&str, Class)> {
         | ("Restores", "DeleteKeys")
         | ("Recovery", "FenceNodes" | "ForceQuorum" | "DiscardReplica" | "RecreateShard") => Class::Destructive,
         ("Kv" | "Reads" | "Records" | "Authority" | "ValidatorPeer", _) => return None,
-        ("Transfer" | "Cuts", _)
+        ("Transfer" | "Cuts" | "AuthorityRestore", _)
         | ("Backups", "ExportShard" | "LoadRecords" | "AdvanceRestore")
         | ("Archive", "SetArchivePolicy")
         | ("Restores", "AnnounceRestores" | "CountKeys" | "DrainLoads" | "SetRestoreState") => Class::Repeated,

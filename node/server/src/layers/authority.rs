@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use prometheus::proto::MetricFamily;
 use thermocline_authority::{Options, Service, Validator};
@@ -55,6 +56,7 @@ pub(super) async fn open(context: &Context, config: &AuthorityConfig) -> Result<
     if let Some(space) = space_of(&settings.root) {
         options.max_block_store_bytes = options.max_block_store_bytes.min(space.total / BLOCK_STORE_DIVISOR);
     }
+    options.retention = config.retention_seconds.map(|seconds| Duration::from_secs(seconds.get()));
     let records = engine.clone();
     let validator = spawn_blocking(|| Validator::open(options, records)).await??;
     Ok(Arc::new(ValidatorLayer {
@@ -83,7 +85,9 @@ impl ValidatorLayer {
 #[tonic::async_trait]
 impl Layer for ValidatorLayer {
     fn client_routes(&self, routes: Routes) -> Routes {
-        routes.add_service(Counted::new(self.service.client_service(), self.requests.clone(), ARRIVAL))
+        routes
+            .add_service(Counted::new(self.service.client_service(), self.requests.clone(), ARRIVAL))
+            .add_service(Counted::new(self.service.restore_service(), self.requests.clone(), ARRIVAL))
     }
 
     fn admin_routes(&self, routes: Routes) -> Routes {
@@ -111,6 +115,7 @@ impl Layer for ValidatorLayer {
             (table::HEIGHT, status.height),
             (table::ATTESTED_HEIGHT, status.attested.map_or(0, |checkpoint| checkpoint.height)),
             (table::QUARANTINED, status.quarantined.len() as u64),
+            (table::OLDEST_HEIGHT, statistics.oldest_height),
             (table::MEMPOOL, statistics.mempool_bytes),
             (table::BLOCK_STORE, statistics.block_store_bytes),
             (table::CHANGES, statistics.changes),

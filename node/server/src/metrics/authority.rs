@@ -7,6 +7,7 @@ definitions! {
     EPOCH = Gauge "thermocline_authority_epoch" [] "Epoch of a validator's membership. 0 until it has joined.";
     HEIGHT = Gauge "thermocline_authority_height" [] "Height of the last block that a validator applied. It grows by about one per second in an idle cell.";
     ATTESTED_HEIGHT = Gauge "thermocline_authority_attested_height" [] "Highest block whose state hash two data validators have signed.";
+    OLDEST_HEIGHT = Gauge "thermocline_authority_oldest_height" [] "First height that a data validator can scan. Retention raises it.";
     QUARANTINED = Gauge "thermocline_authority_quarantined_validators" [] "Validators whose state hash differs from the attested one.";
     MEMPOOL = Gauge "thermocline_authority_mempool_bytes" [] "Size of the writes that wait for a block.";
     BLOCK_STORE = Gauge "thermocline_authority_block_store_bytes" [] "Size of the recent blocks that a validator keeps.";

@@ -159,8 +159,13 @@ impl Keyed for v1::ExplainRequest {
 impl Keyed for thermocline_proto::authority::v1::query::Kind {
     fn check(&self, caller: &Caller) -> Result<(), Status> {
         match self {
-            Self::Positions(_) if caller.rights.admin => Ok(()),
+            Self::Positions(_) | Self::Export(_) if caller.rights.admin => Ok(()),
             Self::Positions(_) => Err(caller.denied("read the archive's positions, which needs admin rights")),
+            Self::Export(_) => Err(caller.denied("back up the archive, which needs admin rights")),
+            Self::Scan(query) => {
+                v1::ScanRequest { start: query.start.clone(), end: query.end.clone(), ..Default::default() }
+                    .check(caller)
+            }
             Self::Fetch(query) => query.versions.iter().try_for_each(|version| caller.check(Read, &version.key)),
             Self::History(query) => caller.check(Read, &query.key),
         }

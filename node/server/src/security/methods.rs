@@ -43,6 +43,7 @@ pub(super) fn role(path: &str) -> Role {
         ("thermocline.v1.Recovery" | "thermocline.v1.SlowLog", _) | ("thermocline.v1.Prefixes", "GetReport") => {
             Role::Admin
         }
+        ("thermocline.authority.v1.AuthorityRestore", _) => Role::Admin,
         ("thermocline.v1.Security", _) => Role::CertifiedMember,
         ("thermocline.authority.v1.ValidatorAdmin", "SetMembership") => Role::Only(MemberRole::Operator),
         ("thermocline.authority.v1.ValidatorPeer", _) => Role::Only(MemberRole::Validator),
@@ -117,6 +118,7 @@ mod tests {
             ("v1.Security/SetBundle", "operator"),
             ("replica.v1.Replicas/Append", "active"),
             ("authority.v1.Authority/Read", "operator active"),
+            ("authority.v1.AuthorityRestore/Restore", "operator active"),
             ("authority.v1.Authority/Enroll", "active"),
             ("authority.v1.Authority/Submit", "active"),
             ("authority.v1.ValidatorAdmin/SetMembership", "operator"),

@@ -4,6 +4,7 @@
 //! never need a new configuration.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 use thermocline_crds::v1alpha1::{Layer, ValidatedCluster, ValidatedPool, ValidatedTier};
 use thermocline_node_config::{AuthorityConfig, EdgeConfig, NodeConfig, ShardsConfig};
@@ -97,9 +98,12 @@ impl Pool<'_> {
     fn validators(&self, roster: &mut Roster, placement: &impl Placement) -> Vec<DesiredNode> {
         let cluster_id = self.parts.uids.get(self.pool.cluster.as_str()).map_or("", String::as_str);
         let admin_port = *roster.admin_port.get_or_insert(self.cluster.admin_port);
+        let retention = self.parts.extensions_of(self.pool).history_age().ok().flatten();
         let validator = |(seat, (number, _))| {
             let (mut node, mut config) = (self.node(number, placement), AuthorityConfig::default());
+            // The restore of a cell recognizes its cluster by the last part.
             config.cell = format!("{}-{}", self.pool.name, fingerprint(cluster_id));
+            config.retention_seconds = retention.and_then(|age| NonZeroU64::new(age.as_secs()));
             config.witness = seat == CELL_SIZE - 1;
             node.run.config.listen.admin.set_port(admin_port);
             let tiers = serde_json::to_string(&node.run.config.tiers).ok().map(|text| fingerprint(&text));

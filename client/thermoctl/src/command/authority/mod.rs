@@ -1,5 +1,7 @@
-//! `authority`: inspects a cell of the Authority layer, and reads earlier versions from it.
+//! `authority`: inspects and backs up a cell of the Authority layer, and reads earlier versions from it.
 
+mod backup;
+mod scan;
 mod status;
 mod versions;
 
@@ -13,11 +15,15 @@ use crate::context::Context;
 use crate::{CommandError, ExitCode, home};
 
 pub(super) async fn run(context: &Context, arguments: &AuthorityArguments) -> Ended {
-    let client = connect(context, arguments.pool.as_deref())?;
+    let pool = arguments.pool.as_deref();
+    let client = || connect(context, pool);
     match &arguments.command {
-        AuthorityCommand::Status => status::run(context, &client).await,
-        AuthorityCommand::Get(key) => versions::get(context, &client, key).await,
-        AuthorityCommand::History { key, limit } => versions::history(context, &client, key, *limit).await,
+        AuthorityCommand::Status => status::run(context, &client()?).await,
+        AuthorityCommand::Backup(arguments) => Box::pin(backup::backup(context, pool, arguments)).await,
+        AuthorityCommand::Restore(arguments) => Box::pin(backup::restore(context, pool, arguments)).await,
+        AuthorityCommand::Scan(arguments) => scan::run(context, &client()?, arguments).await,
+        AuthorityCommand::Get(key) => versions::get(context, &client()?, key).await,
+        AuthorityCommand::History { key, limit } => versions::history(context, &client()?, key, *limit).await,
     }
 }
 

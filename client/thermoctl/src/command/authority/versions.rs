@@ -6,7 +6,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use serde::Serialize;
 use thermocline_authority_client::validation::MAX_VERSIONS;
-use thermocline_authority_client::{Change, ChangeKind, Client};
+use thermocline_authority_client::{Change, ChangeKind, Client, Error, is_lost};
 use thermocline_client::DisplayKey;
 use thermocline_proto::v1::RecordType;
 
@@ -17,12 +17,13 @@ use crate::context::{Context, typed_bytes};
 use crate::output::{TextOrBase64, printable, printable_lines};
 use crate::{CommandError, ExitCode};
 
+const LOST: &str = "lost";
 const COLLECTION: &str =
     "the key is a Redis collection, and this is its internal encoding, which may lack its elements";
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Version {
+pub(super) struct Version {
     version: u64,
     change: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -37,10 +38,13 @@ struct Version {
 }
 
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 struct History {
     versions: Vec<Version>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     gaps: Vec<Gap>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pruned_below: Option<u64>,
 }
 
 /// Both bounds are exclusive.
@@ -70,18 +74,28 @@ pub(super) async fn get(context: &Context, client: &Client, arguments: &Versione
 pub(super) async fn history(context: &Context, client: &Client, arguments: &VersionedKey, limit: u32) -> Ended {
     let key = Bytes::from(typed_bytes(&arguments.key, arguments.base64, "key")?);
     let (mut versions, mut gaps, mut next) = (Vec::new(), Vec::new(), Some(arguments.at.unwrap_or(u64::MAX)));
+    let mut pruned_below = None;
     while let Some(max_version) = next
         && versions.len() < limit as usize
     {
         let count = (limit as usize - versions.len()).min(MAX_VERSIONS);
         let page = client.history_with_gaps(key.clone(), max_version, count as u32).await.map_err(failed)?;
         next = page.changes.last().and_then(|oldest| oldest.version.checked_sub(1));
+        pruned_below = Some(page.pruned_below).filter(|version| *version > 0);
         versions.extend(page.changes.iter().map(Version::new));
         gaps.extend(page.gaps.iter().map(|gap| Gap { after: gap.after, before: gap.before }));
     }
     gaps.dedup();
     for Gap { after, before } in &gaps {
-        context.printer.warn(&format!("the history has a gap: versions between {after} and {before} may be missing"));
+        let range =
+            if *before == u64::MAX { format!("after {after}") } else { format!("between {after} and {before}") };
+        context.printer.warn(&format!("the history has a gap: versions {range} may be missing"));
+    }
+    if let Some(below) = pruned_below {
+        if arguments.at.is_some_and(|version| version < below) {
+            return Err(failed(Error::Pruned { below }));
+        }
+        context.printer.warn(&format!("any versions before {below} were pruned"));
     }
     if versions.is_empty() {
         return Err(missing(&key, arguments.at));
@@ -89,10 +103,11 @@ pub(super) async fn history(context: &Context, client: &Client, arguments: &Vers
     if versions.iter().any(|version| version.collection) {
         context.printer.warn(COLLECTION);
     }
-    context.printer.print(&History { versions, gaps }, |history| {
-        context
-            .printer
-            .table(&["VERSION", "CHANGE", "EXPIRES", "VALUE"], history.versions.iter().map(Version::row).collect())
+    context.printer.print(&History { versions, gaps, pruned_below }, |history| {
+        context.printer.table(
+            &["VERSION", "CHANGE", "EXPIRES", "VALUE"],
+            history.versions.iter().map(|one| one.row().into()).collect(),
+        )
     })?;
     Ok(ExitCode::Success)
 }
@@ -103,22 +118,32 @@ fn missing(key: &[u8], version: Option<u64>) -> CommandError {
 }
 
 impl Version {
-    fn new(change: &Change) -> Self {
+    pub(super) fn new(change: &Change) -> Self {
         let is_put = change.kind() == ChangeKind::Put;
         let (value, value_base64) = if is_put { TextOrBase64::of(&change.value).fields() } else { (None, None) };
         let expiry = i64::try_from(change.expires_at_ms).ok().filter(|millis| *millis > 0);
         let expires_at = expiry.and_then(|millis| Timestamp::from_millisecond(millis).ok());
         let (version, collection) = (change.version, is_put && change.r#type() == RecordType::Collection);
-        Self { version, change: if is_put { "put" } else { "delete" }, value, value_base64, expires_at, collection }
+        let change = if is_put {
+            "put"
+        } else if is_lost(change) {
+            LOST
+        } else {
+            "delete"
+        };
+        Self { version, change, value, value_base64, expires_at, collection }
     }
 
     fn text(&self) -> String {
+        if self.change == LOST {
+            return format!("({LOST})");
+        }
         let binary = || self.value_base64.as_ref().map(|encoded| format!("base64:{encoded}"));
         self.value.clone().or_else(binary).unwrap_or_default()
     }
 
-    fn row(&self) -> Vec<String> {
+    pub(super) fn row(&self) -> [String; 4] {
         let expiry = self.expires_at.map(|time| time.to_string()).unwrap_or_default();
-        vec![self.version.to_string(), self.change.to_owned(), expiry, printable(&self.text())]
+        [self.version.to_string(), self.change.to_owned(), expiry, printable(&self.text())]
     }
 }

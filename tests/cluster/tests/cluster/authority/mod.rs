@@ -7,7 +7,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use serde_json::json;
-use thermocline_authority_client::{Change, ChangeKind, Client, Error, KeyVersion, Shipment, Shipped};
+use thermocline_authority_client::{
+    Change, ChangeKind, Client, Error, ExportPage, KeyVersion, ScanQuery, Shipment, Shipped,
+};
 use thermocline_client::Credentials;
 use thermocline_harness::{Cluster, Spec, until};
 use tonic::Code;
@@ -101,22 +103,57 @@ async fn only_nodes_write_and_users_read_only_their_prefixes() -> Result<()> {
     let node = client(&cluster, &anonymous.clone().with_certificate(certificate, key))?;
     let record = put("alice/k", 1, "hers");
     assert_eq!(ship(&node, record.clone()).await?, Shipped::Applied);
+    let range =
+        |end: &'static str| ScanQuery { start: "alice/".into(), end: end.into(), limit: 9, ..ScanQuery::default() };
+    assert_eq!(alice.scan(range("alice0")).await?.records, std::slice::from_ref(&record));
     assert_eq!(alice.get(record.key.clone(), None).await?, Some(record));
 
     let versions = ["alice/k", "bob/k"].map(|key| KeyVersion { key: key.into(), version: 1 });
     let refusals = [
         refusal(alice.get("bob/k".into(), None).await),
         refusal(alice.fetch(versions.into()).await),
+        refusal(alice.scan(range("")).await),
+        refusal(alice.export(None).await),
+        refusal(alice.restore(ExportPage::default(), 0).await),
         refusal(alice.positions("a".into(), "b".into()).await),
         refusal(ship(&alice, put("alice/k", 2, "")).await),
         refusal(ship(&client(&cluster, &cluster.credentials()?)?, put("k", 2, "")).await),
     ];
-    assert_eq!(refusals, [Some(Code::PermissionDenied); 5]);
+    assert_eq!(refusals, [Some(Code::PermissionDenied); 8]);
     for stranger in [anonymous, Credentials::default()] {
         assert_eq!(
             refusal(client(&cluster, &stranger)?.get("alice/k".into(), None).await),
             Some(Code::Unauthenticated)
         );
     }
+    cluster.finish()
+}
+
+#[suite::long]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scan_stays_at_its_height_until_retention_prunes_it() -> Result<()> {
+    let cluster = Cluster::start(spec().object("StoragePool", "ledger", json!({"historyRetention": "1m"})))?;
+    until_active(&cluster, 1)?;
+    let client = client(&cluster, &cluster.credentials()?)?;
+    for change in [put("a", 1, "only"), put("b", 2, "old")] {
+        assert_eq!(ship(&client, change).await?, Shipped::Applied);
+    }
+    let first = cluster.run(&["authority", "scan", "--limit", "1"])?;
+    assert_eq!(first["records"], json!([{"key": "a", "version": 1, "change": "put", "value": "only"}]));
+    assert_eq!(ship(&client, put("b", 3, "new")).await?, Shipped::Applied);
+    let (height, cursor) = (first["height"].to_string(), first["cursor"].as_str().unwrap());
+    let resume = ["authority", "scan", "--height", &height, "--cursor", cursor];
+    assert_eq!(cluster.run(&resume)?["records"], json!([{"key": "b", "version": 2, "change": "put", "value": "old"}]));
+
+    let fails_with = |arguments: &[&str], reason: &str| -> Result<()> {
+        let outcome = cluster.run(arguments).map_err(|error| format!("{error:#}"));
+        ensure!(outcome.as_ref().is_err_and(|error| error.contains(reason)), "{outcome:?}");
+        Ok(())
+    };
+    fails_with(&["authority", "scan", "--height", "999999999"], "only reached")?;
+    until("the old version is pruned", || fails_with(&["authority", "get", "b", "--at", "2"], "was pruned"))?;
+    fails_with(&resume, "was pruned")?;
+    assert_eq!(cluster.run(&["authority", "history", "b"])?["prunedBelow"], 3);
+    assert_eq!(client.fetch(vec![KeyVersion { key: "a".into(), version: 1 }]).await?, [Some(Bytes::from("only"))]);
     cluster.finish()
 }
