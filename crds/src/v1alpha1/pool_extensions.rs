@@ -147,6 +147,11 @@ pub struct Archive {
     /// `pool` takes effect only after such a recall.
     #[serde(default)]
     pub recall: bool,
+    /// Name of the current archive, if its cell is lost. `pool` then takes over without a recall. Restore the cell's backup into
+    /// `pool` first: archived values that it lacks become unreadable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "pool_name")]
+    pub replaces: Option<String>,
 }
 
 fn default_cold_after() -> String {

@@ -61,6 +61,12 @@ spec:
                       Copies all archived values back to the Active layer, which must have room for them. Removing `archive` or changing its
                       `pool` takes effect only after such a recall.
                     type: boolean
+                  replaces:
+                    description: |-
+                      Name of the current archive, if its cell is lost. `pool` then takes over without a recall. Restore the cell's backup into
+                      `pool` first: archived values that it lacks become unreadable.
+                    pattern: ^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
+                    type: string
                 required:
                 - pool
                 type: object

@@ -2,12 +2,13 @@
 //!
 //! Each shard's leader runs a `shipper`, which sends the change feed to the Authority layer as `shipments`. `spool` trims the
 //! journal behind it. `sweep` replaces `cold` values with stubs, `reader` fetches them back, and `promotion` picks those to store
-//! again. `policy` takes the operator's commands.
+//! again. `policy` takes the operator's commands. `relink` continues a restored cell.
 
 mod cold;
 mod policy;
 mod promotion;
 mod reader;
+mod relink;
 mod shipments;
 mod shipper;
 mod spool;
@@ -103,14 +104,20 @@ impl Archiver {
 
     /// The positions up to which the archive has a span's changes.
     async fn confirmed(&self, span: &Span) -> Result<Cursor> {
-        let positions = self.authority.positions(span.start.clone(), span.end.clone()).await;
+        Ok(self.confirmed_and_floor(span).await?.0)
+    }
+
+    /// The version floor is 0 unless the cell was restored from another cluster's.
+    async fn confirmed_and_floor(&self, span: &Span) -> Result<(Cursor, u64)> {
+        let answer = self.authority.positions_and_floor(span.start.clone(), span.end.clone()).await;
+        let (positions, floor) = answer.map_err(|error| self.failed(&error))?;
         let mut cursor = Cursor::new(span.clone(), UNSYNCED);
-        for part in positions.map_err(|error| self.failed(&error))? {
+        for part in positions {
             if let Some(span) = Span::new(&part.start, &part.end) {
                 cursor.set(&span, part.position);
             }
         }
-        Ok(cursor)
+        Ok((cursor, floor))
     }
 
     fn failed(&self, error: &Error) -> KvError {

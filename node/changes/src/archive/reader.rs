@@ -41,8 +41,8 @@ impl Reader {
         self.promotions.lock().take()
     }
 
-    /// Removes the first stubs, at least one, and returns them with their values.
-    pub(super) async fn take_some(&self, stubs: &mut Vec<(Bytes, u64)>) -> Result<Vec<Record>> {
+    /// Removes the first stubs, at least one, and returns them with their values, or with the error that the archive lacks them.
+    pub(super) async fn take_some(&self, stubs: &mut Vec<(Bytes, u64)>) -> Result<Vec<Result<Record>>> {
         let values = self.look_up(stubs).await?;
         self.metrics.fetched.inc_by(values.len() as u64);
         let record = |((key, version), value): ((Bytes, u64), _)| match value {
@@ -52,7 +52,7 @@ impl Reader {
                 printable(&key)
             ))),
         };
-        stubs.drain(..values.len()).zip(values).map(record).collect()
+        Ok(stubs.drain(..values.len()).zip(values).map(record).collect())
     }
 
     /// The values of the first versions, at least one. `None` where the archive lacks a version.
@@ -105,7 +105,7 @@ async fn probe(authority: Client, wanted: Vec<KeyVersion>, outage: Weak<Mutex<Op
 #[tonic::async_trait]
 impl ArchiveReader for Reader {
     async fn fetch_some(&self, mut stubs: Vec<(Bytes, u64)>, heat: bool) -> Result<Vec<Bytes>> {
-        let records = self.take_some(&mut stubs).await?;
+        let records = self.take_some(&mut stubs).await?.into_iter().collect::<Result<Vec<_>>>()?;
         if heat {
             let (mut promotions, now) = (self.promotions.lock(), Instant::now());
             records.iter().for_each(|record| promotions.note_read(record, now));

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use thermocline_authority_client::{Change, ChangeKind, Shipment};
 use thermocline_proto::MAX_KEY_BYTES;
 use thermocline_proto::replica::v1::{FeedChange, FeedChangeKind};
+use thermocline_proto::v1::RecordType;
 use thermocline_shard::feed::{Cursor, Span, UNSYNCED};
 
 /// One shipment for each range that moves from one `confirmed` position to one `reached` position.
@@ -12,7 +13,11 @@ pub(super) fn shipments(confirmed: &Cursor, reached: &Cursor, changes: &[FeedCha
     for (span, through) in reached.parts().filter(|(_, position)| *position != UNSYNCED) {
         for (span, after) in confirmed.slice(&span).parts().filter(|(_, after)| *after != through) {
             let gap = (replace && after != UNSYNCED).then(|| gap_record(&span, after, through));
-            let changes = changes.iter().filter_map(|change| within(change, &span)).chain(gap).collect();
+            let mut changes: Vec<_> = changes.iter().filter_map(|change| within(change, &span)).chain(gap).collect();
+            if replace {
+                let lost: Vec<_> = changes.iter().filter_map(|change| loss_record(change, after)).collect();
+                changes.extend(lost);
+            }
             shipments.push(Shipment { start: span.start, end: span.end, after, through, replace, changes });
         }
     }
@@ -24,6 +29,16 @@ pub(super) fn shipments(confirmed: &Cursor, reached: &Cursor, changes: &[FeedCha
 fn gap_record(span: &Span, after: u64, through: u64) -> Change {
     let (kind, Span { start, end }) = (ChangeKind::DeleteRange.into(), span.clone());
     Change { kind, key: start, end, version: through, expires_at_ms: after, ..Change::default() }
+}
+
+/// A stub above the cell's position was archived in a cell that is lost. Without this record, the key's previous version would pass
+/// for the current one. A cell that does have the version ignores it.
+fn loss_record(change: &Change, after: u64) -> Option<Change> {
+    (change.r#type() == RecordType::Archived && change.version > after).then(|| Change {
+        kind: ChangeKind::Delete.into(),
+        value: Bytes::new(),
+        ..change.clone()
+    })
 }
 
 fn within(change: &FeedChange, span: &Span) -> Option<Change> {

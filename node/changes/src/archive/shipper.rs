@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::Archiver;
 use super::shipments::shipments;
+use super::{Archiver, relink};
 use crate::feed::{Poll, Polled};
 
 /// A shard ships one page for each block of the archive, so the page size bounds its throughput.
@@ -108,9 +108,12 @@ impl Archiver {
     }
 
     async fn ship_until_conflict(&self, shard: &LedShard) -> Result<()> {
-        let mut confirmed = self.confirmed(&shard.span).await?;
+        let (mut confirmed, floor) = self.confirmed_and_floor(&shard.span).await?;
+        // In this order, because a restore fences its keys before it raises the versions.
+        let head = shard.tail.head().borrow().as_ref().map_or(0, |head| head.position);
+        let is_restoring = self.cluster.book.restores().is_some_and(|unfinished| !unfinished.restores.is_empty());
         // As `confirmed`, but without the positions that the feed no longer reaches.
-        let (mut cursor, mut has_backlog) = (confirmed.clone(), true);
+        let (mut cursor, mut has_backlog) = (relink::starting_cursor(&confirmed, floor, head, is_restoring)?, true);
         loop {
             let unsynced = cursor.unsynced().filter(|_| !has_backlog);
             if !has_backlog && unsynced.is_none() {
@@ -121,6 +124,7 @@ impl Archiver {
                 Some(span) => self.read(cursor.slice(span), FeedStep::Snapshot).await?,
                 None => self.read(cursor.clone(), FeedStep::Changes).await?,
             };
+            relink::check_versions(&page.changes, floor)?;
             if self.ship(shipments(&confirmed, &page.cursor, &page.changes, unsynced.is_some()), &mut confirmed).await?
                 == Shipped::Conflict
             {

@@ -128,16 +128,24 @@ impl Archiver {
         result
     }
 
+    /// A lost value fails it only after the others are back.
     async fn recall(&self, span: Span) -> Result<u64> {
-        let (mut rest, mut found) = (Some(span), 0);
+        let (mut rest, mut found, mut loss) = (Some(span), 0, None);
         while let Some(records) = self.next_page(&mut rest, RecordType::Archived).await? {
             found += records.len() as u64;
             let mut stubs = versions(&records);
             while !stubs.is_empty() {
-                self.store_again(self.reader.take_some(&mut stubs).await?).await?;
+                let mut fetched = Vec::new();
+                for record in self.reader.take_some(&mut stubs).await? {
+                    match record {
+                        Ok(record) => fetched.push(record),
+                        Err(error) => loss = Some(error),
+                    }
+                }
+                self.store_again(fetched).await?;
             }
         }
-        Ok(found)
+        loss.map_or(Ok(found), Err)
     }
 
     pub(super) async fn promote(&self) {

@@ -1,7 +1,7 @@
 //! The link between the Active layer and its archive, and ColdDataArchive. Pure.
 //!
 //! An archive may hold the only copy of a value. The link is therefore stored in the Authority pool's roster, and outlives
-//! `spec.archive` and the pool's object until a recall has brought all values back.
+//! `spec.archive` and the pool's object until a recall has brought all values back, or `replaces` gives them up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,7 +70,13 @@ impl Linked {
 
 /// Records the declared link unless another one still exists, and gives the Active nodes the validators' addresses.
 pub(crate) fn link(active: &mut Nodes, layered: &Nodes, objects: &[Object], rosters: &mut Rosters) {
-    if let Some(spec) = declared(objects).filter(|spec| config(layered, &spec.pool).is_some())
+    let spec = declared(objects).filter(|spec| config(layered, &spec.pool).is_some());
+    if let Some(lost) = spec.as_ref().and_then(|spec| spec.replaces.as_ref())
+        && let Some(roster) = rosters.get_mut(lost)
+    {
+        roster.link = None;
+    }
+    if let Some(spec) = spec
         && Linked::find(rosters, objects).is_none_or(|linked| linked.pool == spec.pool)
         && let Some(roster) = rosters.get_mut(&spec.pool)
     {

@@ -101,6 +101,18 @@ fn an_archive_survives_the_removal_of_its_field_and_of_its_pool() {
 }
 
 #[test]
+fn another_archive_takes_over_without_a_recall_only_if_it_replaces_the_linked_one() {
+    let (_, mut memory) = running();
+    let spare = objects(&MANIFESTS.replace("ledger", "spare"), &[]).into_iter().find(|one| one.name() == "spare");
+    for (replaces, linked) in [("", "ledger"), (", replaces: other", "ledger"), (", replaces: ledger", "spare")] {
+        let mut objects = objects(&MANIFESTS.replace(ARCHIVE, &format!(", archive: {{pool: spare{replaces}}}")), &[]);
+        objects.extend(spare.clone());
+        let cell = of(&objects, &mut memory).nodes["main-0"].run.sections().archive.unwrap().cell;
+        assert!(cell.starts_with(linked), "{replaces}: {cell}");
+    }
+}
+
+#[test]
 fn a_recall_lets_the_link_end_and_the_validators_keep_their_disks() {
     let (_, mut memory) = running();
     let mut apply = |archive| {

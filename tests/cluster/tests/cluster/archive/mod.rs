@@ -4,6 +4,8 @@ mod cold;
 mod full;
 mod linearizable;
 mod records;
+mod replacement;
+mod restore;
 mod shipping;
 
 use anyhow::{Result, ensure};
@@ -48,6 +50,20 @@ async fn every_shard(cluster: &Cluster, goal: &str, holds: impl Fn(&v1::ShardArc
             shards.extend(node.get_archive_status(v1::GetArchiveStatusRequest {}).await?.into_inner().shards);
         }
         ensure!(!shards.is_empty() && shards.iter().all(&holds), "{shards:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Repeats until no shipped value of the range is left, because a change of leader aborts a pass.
+async fn archive_range(cluster: &Cluster, start: &'static str, end: &'static str) -> Result<()> {
+    eventually("the range is archived", async || {
+        cluster.settled_shards()?;
+        for mut node in archivers(cluster)? {
+            let range = v1::ArchiveRangeRequest { start: start.into(), end: end.into() };
+            let records = node.archive_range(range).await?.into_inner().records;
+            ensure!(records == 0, "a pass found {records} values");
+        }
         Ok(())
     })
     .await
