@@ -75,7 +75,7 @@ test-recovery: bootstrap ### Backups under faults, point-in-time restores and a 
 	@scripts/test -E '$(call cluster_tests,recovery)' $(ARGS)
 
 test-edge: bootstrap ### The edge, and its staleness bound under faults
-	@scripts/test -E '$(call cluster_tests,edge)' $(ARGS)
+	@scripts/test -E '$(call cluster_tests,edge) | (package(thermocline-redis) & test(/^proxy::/))' $(ARGS)
 
 test-authority: bootstrap ### Validators under Byzantine faults, rebuilds and the archive
 	@scripts/test -E 'package(thermocline-authority) | test(/authority|archive|validator|^demo::/)' $(ARGS)
@@ -274,7 +274,9 @@ bench-chain: ### The five loads of the chain example, in the release profile
 
 bench-edge: bootstrap ### Latency of a hot-key load from 100 ms away, with and without an edge, in the release profile
 	@$(OPTIMIZED)
-	@THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
+	@python3 -m venv $(TARGET)/redis-py
+	@$(TARGET)/redis-py/bin/pip install --quiet --disable-pip-version-check -c tests/redis-clients/requirements.txt redis
+	@PATH="$(abspath $(TARGET))/redis-py/bin:$$PATH" THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
 		scripts/test --suite manual --no-capture --test cluster edge::latency
 
 bench-micro: bootstrap ### The engine's microbenchmarks, with an HTML report in target/criterion (ARGS=batch)

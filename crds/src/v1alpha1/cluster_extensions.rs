@@ -97,7 +97,7 @@ pub struct RedisCluster {
     .message("redis must differ from the ports of kv, admin, http and peer"))]
 #[non_exhaustive]
 pub struct ListenerExtensions {
-    /// Port of the Redis protocol on the Active nodes, usually 6379. Default: the protocol is off.
+    /// Port of the Redis protocol on the Active nodes and edges, usually 6379. Default: the protocol is off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1024, max = 65535))]
     pub redis: Option<u16>,

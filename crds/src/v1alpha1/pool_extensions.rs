@@ -61,6 +61,11 @@ pub struct PoolExtensions {
     #[schemars(schema_with = "time_span")]
     #[x_kube(validation = Rule::new("duration(self) >= duration('1m')").message("must be at least 1m"))]
     pub history_retention: Option<String>,
+    /// Staleness bound of reads on the Redis port of an Edge pool, at least `100ms`. Default: `1s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "time_span")]
+    #[x_kube(validation = Rule::new("duration(self) >= duration('100ms')").message("must be at least 100ms"))]
+    pub redis_max_staleness: Option<String>,
     /// Ships every committed change to an Authority pool. It applies to all Active pools of the cluster, because they share its
     /// shards. Adding it causes a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -193,6 +198,10 @@ impl PoolExtensions {
         if self.on_host_drain.is_some() && !self.layer.is_active() {
             let message = "onHostDrain applies only to an Active pool".to_owned();
             return Err(FieldError { field: "spec.onHostDrain".to_owned(), message });
+        }
+        if self.redis_max_staleness.is_some() && self.layer != Layer::Edge {
+            let message = "redisMaxStaleness applies only to an Edge pool".to_owned();
+            return Err(FieldError { field: "spec.redisMaxStaleness".to_owned(), message });
         }
         let name = pool.name_any();
         let service = format!("{}-{name}", pool.spec.cluster);

@@ -19,6 +19,8 @@ pub const READ_CONFIRMATION_VARIABLE: &str = "THERMOCLINE_READ_CONFIRMATION";
 pub const BATCH_GET_LIMIT_VARIABLE: &str = "THERMOCLINE_BATCH_GET_LIMIT";
 /// The environment variable that overrides [`NodeFile::snapshot_bytes_per_second`].
 pub const SNAPSHOT_RATE_VARIABLE: &str = "THERMOCLINE_SNAPSHOT_BYTES_PER_SECOND";
+/// The environment variable that overrides [`RedisConfig::listen`].
+pub const REDIS_LISTEN_VARIABLE: &str = "THERMOCLINE_REDIS_LISTEN";
 /// The environment variable that overrides [`RedisClusterConfig::enabled`].
 pub const REDIS_CLUSTER_VARIABLE: &str = "THERMOCLINE_REDIS_CLUSTER_ENABLED";
 /// The environment variable that overrides [`RedisClusterConfig::announced_host`].
@@ -65,7 +67,7 @@ pub struct NodeFile {
     pub authority: Option<AuthorityConfig>,
     /// The cell to which an Active node ships its changes.
     pub archive: Option<ArchiveConfig>,
-    /// The Redis listener of an Active node.
+    /// The Redis listener of an Active node or an edge.
     pub redis: Option<RedisConfig>,
     /// `lease` or `quorum`. Default: `lease`, unless a build without leases bootstrapped the cluster.
     pub read_confirmation: Option<ReadConfirmation>,

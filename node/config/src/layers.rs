@@ -18,6 +18,9 @@ pub struct EdgeConfig {
     /// The capacity of the cache, such as `256Mi`. Default: derived from the memory limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache_size: Option<String>,
+    /// The staleness bound of reads on the Redis port, at least `100ms`. Default: `1s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redis_max_staleness: Option<String>,
 }
 
 /// Makes the node a validator of the Authority layer. It has `tiers` and `listen.peer`, but no `shards`.
@@ -46,12 +49,12 @@ pub struct ArchiveConfig {
     pub validators: Vec<String>,
 }
 
-/// Makes an Active node serve the Redis protocol.
+/// Makes an Active node or an edge serve the Redis protocol.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RedisConfig {
-    /// The address of the listener.
+    /// The address of the listener. `THERMOCLINE_REDIS_LISTEN` overrides it.
     #[serde(deserialize_with = "crate::address")]
     pub listen: SocketAddr,
 }

@@ -17,7 +17,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 pub use file::{
     ANNOUNCED_HOST_VARIABLE, BACKGROUND_JOBS_KEY, BATCH_GET_LIMIT_VARIABLE, NodeFile, READ_CONFIRMATION_VARIABLE,
-    REDIS_CLUSTER_VARIABLE, ReadConfirmation, RedisClusterConfig, SECURITY_DIRECTORY_KEY, SNAPSHOT_RATE_VARIABLE,
+    REDIS_CLUSTER_VARIABLE, REDIS_LISTEN_VARIABLE, ReadConfirmation, RedisClusterConfig, SECURITY_DIRECTORY_KEY,
+    SNAPSHOT_RATE_VARIABLE,
 };
 pub use layers::{ArchiveConfig, AuthorityConfig, EdgeConfig, RedisConfig};
 pub use memory::{MINIMUM_MEMORY_BYTES, MemoryBudget, memory_shortfall};

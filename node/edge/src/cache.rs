@@ -54,6 +54,8 @@ enum State {
     Loading(CancellationToken),
     /// The latest completed fill started at this time.
     ReadAt(Duration),
+    /// A fill found a value that cannot be cached.
+    TooLarge,
 }
 
 pub(crate) struct Cache {
@@ -89,7 +91,7 @@ impl Cache {
     pub(crate) fn loading(&self, key: &[u8]) -> Option<CancellationToken> {
         match &self.entries.peek(key)?.state {
             State::Loading(ended) => Some(ended.clone()),
-            State::ReadAt(_) => None,
+            State::ReadAt(_) | State::TooLarge => None,
         }
     }
 
@@ -118,6 +120,18 @@ impl Cache {
             (held, Some(read)) if held.is_some() || earlier.is_none() => self.store(key, read),
             _ => self.remove(key),
         }
+    }
+
+    /// Remembers that loading the key is of no use, until it changes.
+    pub(crate) fn mark_too_large(&mut self, key: &[u8], fill: &Fill) {
+        if let Some(entry) = self.entries.peek_mut(key).filter(|entry| entry.id == fill.entry && entry.record.is_none())
+        {
+            entry.state = State::TooLarge;
+        }
+    }
+
+    pub(crate) fn is_too_large(&self, key: &[u8]) -> bool {
+        self.entries.peek(key).is_some_and(|entry| matches!(entry.state, State::TooLarge))
     }
 
     /// Applies a put from the feed. It neither adds an entry nor makes one more recently used.

@@ -1,6 +1,8 @@
 //! The state that an edge's reads, writes and feed share.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -18,6 +20,8 @@ pub struct Edge {
     pub(crate) cache: Mutex<Cache>,
     pub(crate) hot_keys: Mutex<HotKeys>,
     pub(crate) counters: Counters,
+    /// The keys that are loading in the background.
+    pub(crate) loads: Mutex<BTreeSet<Bytes>>,
 }
 
 /// The counters of an edge since its start, and the state of its cache.
@@ -89,13 +93,27 @@ impl Edge {
     #[must_use]
     pub fn new(upstream: Upstream, capacity: usize, clock: Clock) -> Self {
         let cache = Mutex::new(Cache::new(capacity));
-        Self { upstream, clock, cache, hot_keys: Mutex::default(), counters: Counters::default() }
+        Self {
+            upstream,
+            clock,
+            cache,
+            hot_keys: Mutex::default(),
+            counters: Counters::default(),
+            loads: Mutex::default(),
+        }
     }
 
     /// The connections for requests that the cache does not serve.
     #[must_use]
     pub const fn upstream(&self) -> &Upstream {
         &self.upstream
+    }
+
+    /// The time on its clock.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn now(&self) -> Duration {
+        (self.clock)()
     }
 
     /// Call it before acknowledging a forwarded write, so that the writer reads its own write without waiting for the feed.

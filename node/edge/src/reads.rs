@@ -1,5 +1,6 @@
 //! Reads. A stale read is served from the cache if that is provably fresh enough. Everything else is a linearizable upstream read.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use crate::cache::{Cached, MAX_VALUE_BYTES, Record};
 use crate::clock::{age_ms, earliest};
 use crate::{Connection, Edge};
 
-/// The fills that one batch or preload runs at once.
+/// The fills that one batch or preload runs at once, and those in the background.
 const CONCURRENT_FILLS: usize = 64;
 /// The size limit of their responses, which bounds their memory.
 const CACHEABLE_RESPONSE_BYTES: usize = MAX_VALUE_BYTES + MAX_KEY_BYTES + 128;
@@ -49,13 +50,46 @@ impl Edge {
             return self.upstream.read(request, deadline, send).await;
         };
         let (cached, staleness_ms) = self.read(&request.key, bound, deadline).await?;
+        Ok(self.inspection(request.key, cached, staleness_ms))
+    }
+
+    /// The cached state of a key within the bound, with every write that was acknowledged before `since`. After a miss, the key loads
+    /// in the background, unless too many others do.
+    #[doc(hidden)]
+    pub fn get_or_load(self: &Arc<Self>, key: &Bytes, bound: u64, since: Duration) -> Option<v1::InspectResponse> {
+        if let Some((cached, staleness_ms)) = self.lookup(key, bound).filter(|(cached, _)| cached.as_of >= since) {
+            return Some(self.inspection(key.clone(), cached, staleness_ms));
+        }
+        let is_too_large = self.cache.lock().is_too_large(key);
+        let mut loads = self.loads.lock();
+        if !is_too_large && loads.len() < CONCURRENT_FILLS && loads.insert(key.clone()) {
+            let (edge, key) = (Arc::clone(self), key.clone());
+            tokio::spawn(async move {
+                if let Err(status) = Box::pin(edge.fill_small(key.clone(), None)).await {
+                    tracing::debug!(reason = status.message(), "cannot load a key into the cache");
+                }
+                edge.loads.lock().remove(&key);
+            });
+        }
+        None
+    }
+
+    /// Counts a read that has tried [`get_or_load`](Self::get_or_load).
+    #[doc(hidden)]
+    pub fn count_read(&self, key: &Bytes, is_hit: bool) {
+        self.hot_keys.lock().count(key, (self.clock)());
+        let counter = if is_hit { &self.counters.hits } else { &self.counters.misses };
+        counter.add(1);
+    }
+
+    fn inspection(&self, key: Bytes, cached: Cached, staleness_ms: u64) -> v1::InspectResponse {
         let Some(Record { value, version, record_type, expires_at_ms, valid_until }) = cached.record else {
-            return Ok(v1::InspectResponse { record: None, staleness_ms, ttl_ms: 0 });
+            return v1::InspectResponse { record: None, staleness_ms, ttl_ms: 0 };
         };
         let left = u64::try_from(valid_until.saturating_sub((self.clock)()).as_millis()).unwrap_or(u64::MAX);
         let ttl_ms = if expires_at_ms == 0 { 0 } else { left.max(1) };
-        let record = v1::DetailedRecord { key: request.key, value, version, expires_at_ms, r#type: record_type.into() };
-        Ok(v1::InspectResponse { record: Some(record), staleness_ms, ttl_ms })
+        let record = v1::DetailedRecord { key, value, version, expires_at_ms, r#type: record_type.into() };
+        v1::InspectResponse { record: Some(record), staleness_ms, ttl_ms }
     }
 
     /// Serves a BatchGet that has been validated and authorized. `max_bytes` limits an upstream response.
@@ -171,7 +205,11 @@ impl Edge {
             to.records().max_decoding_message_size(max_bytes).inspect(request).await
         };
         let request = v1::GetRequest { header: None, key: key.clone(), read: None };
-        let v1::InspectResponse { record, ttl_ms, .. } = self.upstream.read(request, deadline, send).await?;
+        let outcome = self.upstream.read(request, deadline, send).await;
+        if is_too_large(&outcome) {
+            self.cache.lock().mark_too_large(key, &fill);
+        }
+        let v1::InspectResponse { record, ttl_ms, .. } = outcome?;
         let valid_until = if ttl_ms == 0 { Duration::MAX } else { earliest(sent, ttl_ms) };
         let record = record.map(|record| Record {
             record_type: record.r#type(),

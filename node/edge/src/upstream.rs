@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use thermocline_proto::MISROUTED_METADATA;
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::v1::records_client::RecordsClient;
+use thermocline_proto::v1::redis_sessions_client::RedisSessionsClient;
 use thermocline_proto::v1::transfer_client::TransferClient;
 use thermocline_proto::watch::WatchClient;
 use thermocline_security::{Dialer, Transport};
@@ -51,6 +52,8 @@ pub enum Traffic {
     Watches,
     /// The edge's own change feed.
     Feed,
+    /// Clients' Redis connections.
+    Sessions,
 }
 
 impl Traffic {
@@ -60,6 +63,7 @@ impl Traffic {
         match self {
             Self::Calls | Self::Scans => 512 << 10,
             Self::Watches => 32 << 10,
+            Self::Sessions => 128 << 10,
             Self::Feed => 4 << 20,
         }
     }
@@ -99,6 +103,13 @@ impl Connection {
     #[must_use]
     pub fn transfer(self) -> TransferClient<Channel> {
         TransferClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
+    }
+
+    /// A RedisSessions client on the connection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn redis(self) -> RedisSessionsClient<Channel> {
+        RedisSessionsClient::new(self.0)
     }
 
     /// A client of the change feed on the connection.
@@ -210,8 +221,13 @@ impl Upstream {
             }
             let status = match timeout_at(give_up, Box::pin(send(lease.connection(), request))).await {
                 Ok(Ok(response)) => return Ok((response.into_inner(), lease)),
-                // Each node admits a limited number of watches.
-                Ok(Err(status)) if traffic == Traffic::Watches && status.code() == Code::ResourceExhausted => status,
+                // Each node admits a limited number of watches and sessions.
+                Ok(Err(status))
+                    if matches!(traffic, Traffic::Watches | Traffic::Sessions)
+                        && status.code() == Code::ResourceExhausted =>
+                {
+                    status
+                }
                 Ok(Err(status)) if !is_transport_failure(&status) => return Err(client_error(status)),
                 // A client's short deadline says nothing about the connection.
                 Ok(Err(status)) if !causes(&status).any(|cause| cause.is::<tonic::TimeoutExpired>()) => status,

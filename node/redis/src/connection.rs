@@ -17,6 +17,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Buf;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::coop::unconstrained;
@@ -28,14 +29,15 @@ use crate::error::Result;
 use crate::input::{Input, LARGE_READ_BYTES, ReadLimit};
 use crate::memory::{ALLOWANCE, Reservation};
 use crate::parser::{Malformed, Parser};
+use crate::relay::Relay;
 use crate::session::Session;
 
 /// The most input that is read behind a blocked command. A disconnect behind more than this goes unnoticed.
 const PARKED_INPUT_BYTES: usize = 1 << 20;
 /// A client is disconnected after this long without progress in the middle of a reply or a command.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for a client to read its last replies when the node closes the connection.
-const LINGER: Duration = Duration::from_millis(250);
+pub(crate) const LINGER: Duration = Duration::from_millis(250);
 /// Input that ends later than this into a read is taken for a client's timeout.
 const HALF_CLOSE_GRACE: Duration = Duration::from_millis(200);
 
@@ -73,6 +75,8 @@ pub(crate) struct Connection {
     needs_flush: bool,
     /// Ends the [`HALF_CLOSE_GRACE`] of the running reads. Postponing a timer takes no lock, unlike arming a new one.
     grace: Option<Pin<Box<Sleep>>>,
+    /// Set if an edge relays the connection.
+    pub(crate) relay: Option<Arc<Mutex<Relay>>>,
 }
 
 impl Connection {
@@ -86,6 +90,7 @@ impl Connection {
             storage: Arc::clone(&session.frontend.storage),
             needs_flush: false,
             grace: None,
+            relay: None,
             session,
         }
     }
@@ -93,7 +98,7 @@ impl Connection {
     pub(crate) async fn serve(mut self) {
         if self.exchange().await.is_ok() {
             // The connection ends either way.
-            let _ = timeout(LINGER, self.close()).await;
+            let _ = timeout(LINGER, close(&mut self.stream, self.session.output.unsent())).await;
         }
     }
 
@@ -112,6 +117,9 @@ impl Connection {
             let is_done = self.session.has_quit || (self.input.has_ended && is_idle);
             if self.session.is_over() || (is_done && !is_sending) {
                 return Ok(());
+            }
+            if let Some(relay) = &self.relay {
+                relay.lock().observe(&self.session, is_idle && !is_sending && !self.session.is_parked());
             }
             let can_stall = is_sending || (self.parser.held_bytes() > 0 && !self.session.is_parked());
             revocation.follow(self.session.revoked());
@@ -265,11 +273,11 @@ impl Connection {
         };
         ReadLimit { bytes, is_admitted: self.admission.is_some() }
     }
+}
 
-    /// Closing a socket with unread input resets it, which can discard the last replies. So the input is drained first.
-    async fn close(&mut self) -> io::Result<()> {
-        self.stream.write_all(self.session.output.unsent()).await?;
-        self.stream.shutdown().await?;
-        tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await.map(drop)
-    }
+/// Closing a socket with unread input resets it, which can discard the last replies. So the input is drained first.
+pub(crate) async fn close(stream: &mut Box<dyn Stream>, unsent: &[u8]) -> io::Result<()> {
+    stream.write_all(unsent).await?;
+    stream.shutdown().await?;
+    tokio::io::copy(stream, &mut tokio::io::sink()).await.map(drop)
 }

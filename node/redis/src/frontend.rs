@@ -104,11 +104,20 @@ impl Frontend {
         link: Box<dyn Link>,
         gate: Option<Box<dyn Gate>>,
     ) -> futures::future::BoxFuture<'static, ()> {
+        Box::pin(self.connect(stream, link, gate).serve())
+    }
+
+    pub(crate) fn connect(
+        self: Arc<Self>,
+        stream: Box<dyn Stream>,
+        link: Box<dyn Link>,
+        gate: Option<Box<dyn Gate>>,
+    ) -> Connection {
         // Refreshes the flags before the client's first write.
         self.events();
         let mut session = Session::new(self, link, gate);
         session.log_out();
-        Box::pin(Connection::new(stream, session).serve())
+        Connection::new(stream, session)
     }
 
     /// Delivers a message to this node's subscribers, and returns their number.

@@ -5,6 +5,7 @@
 //!
 //! Reading order: `connection` (I/O and backpressure), `parser`, `table` (the commands), `session` (dispatch and batching), then
 //! `waiters` (blocked clients), `registry` and `libraries` (scripts), `hub` (subscriptions) and `memory` (the bound on all buffers).
+//! `proxy` is the port of an edge, and `relay` its other end.
 
 mod backend;
 mod clients;
@@ -23,7 +24,9 @@ mod notifications;
 mod output;
 mod parser;
 mod programs;
+mod proxy;
 mod registry;
+mod relay;
 mod session;
 mod signals;
 mod slow_log;
@@ -43,6 +46,10 @@ pub use frontend::Frontend;
 pub use hub::{Message, Topic};
 #[cfg(fuzzing)]
 pub use parser::fuzz;
+#[doc(hidden)]
+pub use proxy::{Cache, Cached, Proxy, Sessions, Tunnel};
+#[doc(hidden)]
+pub use relay::{Checkpoint, Forwarded, Relayed};
 #[doc(hidden)]
 pub use slow_log::{SlowCommands, SlowLog};
 pub use statistics::{Counter, Statistics};

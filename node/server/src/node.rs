@@ -10,6 +10,7 @@ pub(crate) mod layered;
 mod listener;
 mod recovery;
 mod redis;
+mod relayed;
 mod serve;
 
 use std::path::Path;

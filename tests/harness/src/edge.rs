@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use serde_json::json;
 
-use crate::{CLUSTER, Cluster, Node, metric, until};
+use crate::{CLUSTER, Cluster, Node, free_address, metric, until};
 
 /// A running edge. Dropping it kills the process.
 #[derive(Debug)]
@@ -14,6 +14,8 @@ pub struct Edge {
     pub kv: SocketAddr,
     /// Its admin port.
     pub admin: SocketAddr,
+    /// Its Redis port.
+    pub redis: SocketAddr,
     node: Node,
 }
 
@@ -31,9 +33,10 @@ impl Edge {
             "edge": {"region": "test", "upstream": upstream, "cacheSize": cache_size},
         });
         std::fs::write(directory.join("node.yaml"), configuration.to_string())?;
-        let node = Node::spawn(&mut cluster.programs.command("thermocline-node"), &directory)?;
+        let (redis, mut command) = (free_address(), cluster.programs.command("thermocline-node"));
+        let node = Node::spawn(command.env("THERMOCLINE_REDIS_LISTEN", redis.to_string()), &directory)?;
         until("the edge serves", || node.metric(r#"thermocline_health{state="serving"}"#) > Some(0.0));
-        Ok(Self { kv: node.ready.kv, admin: node.ready.admin, node })
+        Ok(Self { kv: node.ready.kv, admin: node.ready.admin, redis, node })
     }
 
     /// The value of one series.

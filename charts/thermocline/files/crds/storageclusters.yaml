@@ -193,7 +193,7 @@ spec:
                     minimum: 1024.0
                     type: integer
                   redis:
-                    description: 'Port of the Redis protocol on the Active nodes, usually 6379. Default: the protocol is off.'
+                    description: 'Port of the Redis protocol on the Active nodes and edges, usually 6379. Default: the protocol is off.'
                     maximum: 65535.0
                     minimum: 1024.0
                     type: integer

@@ -141,6 +141,13 @@ spec:
                   container is named `node`. A change causes a rolling restart. Kubernetes only.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              redisMaxStaleness:
+                description: 'Staleness bound of reads on the Redis port of an Edge pool, at least `100ms`. Default: `1s`.'
+                pattern: ^\+?(0|(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)){1,8})$
+                type: string
+                x-kubernetes-validations:
+                - message: must be at least 100ms
+                  rule: duration(self) >= duration('100ms')
               region:
                 description: |-
                   Region whose clients an Edge pool serves, in the format of a label value. The edges of a region share their hot keys.

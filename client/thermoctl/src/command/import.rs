@@ -161,7 +161,11 @@ fn local_redis_port(context: &Context) -> Result<String, CommandError> {
     }
     let layout = Layout::new(home::state_directory(context.global.home.as_deref())?);
     let nodes = NodeAddresses::read(&layout).map_err(|source| CommandError::Read { path: layout.layers(), source })?;
-    let address = nodes.iter().find_map(|node| node.redis).map(|address| address.to_string());
+    let address = nodes
+        .iter()
+        .filter(|node| node.layer.is_active())
+        .find_map(|node| node.redis)
+        .map(|address| address.to_string());
     address.ok_or_else(|| usage("the cluster has no Redis port; set spec.listeners.redis in its StorageCluster"))
 }
 

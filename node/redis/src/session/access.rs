@@ -4,11 +4,11 @@ use bytes::Bytes;
 use thermocline_structures::{Protocol, Reply, keys, parse_integer};
 use tokio_util::sync::CancellationToken;
 
-use super::client::label;
+use super::client::{ReplyMode, label};
 use super::{REDIS_VERSION, Session, check_name, count, keyword, map};
 use crate::error::{Error, Result, excerpt};
 use crate::table::{Action, Call, Control, Local, Standalone};
-use crate::{Denied, Permission};
+use crate::{Checkpoint, Denied, Permission};
 
 const DEFAULT_USER: &str = "default";
 
@@ -28,6 +28,20 @@ impl Session {
         if self.is_logged_in() {
             self.link.admit();
         }
+    }
+
+    pub(crate) fn checkpoint(&self, received_bytes: u64) -> Checkpoint {
+        let needs_all_commands = !self.is_logged_in()
+            || self.is_in_transaction()
+            || self.transaction.is_watching()
+            || self.is_subscribed()
+            || self.reply_mode != ReplyMode::On;
+        let readable = match &self.gate {
+            _ if needs_all_commands => Vec::new(),
+            Some(gate) => gate.grants().into_iter().map(|grant| grant.prefix).collect(),
+            None => vec![Bytes::new()],
+        };
+        Checkpoint { received_bytes, database: self.database, protocol: self.output.protocol, readable }
     }
 
     /// Checks that the command may run in the connection's state, and on its keys. Commands with patterns check those themselves.

@@ -17,7 +17,7 @@ pub(super) fn classify(path: &str) -> Option<(&str, Class)> {
         ("Records", "DeleteRange")
         | ("Restores", "DeleteKeys")
         | ("Recovery", "FenceNodes" | "ForceQuorum" | "DiscardReplica" | "RecreateShard") => Class::Destructive,
-        ("Kv" | "Reads" | "Records" | "Authority" | "ValidatorPeer", _) => return None,
+        ("Kv" | "Reads" | "Records" | "RedisSessions" | "Authority" | "ValidatorPeer", _) => return None,
         ("Transfer" | "Cuts" | "AuthorityRestore", _)
         | ("Backups", "ExportShard" | "LoadRecords" | "AdvanceRestore")
         | ("Archive", "SetArchivePolicy")

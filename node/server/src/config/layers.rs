@@ -1,16 +1,19 @@
 //! Checks the sections that select a node's layer and its optional services. Pure.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use thermocline_node_config::{EdgeConfig, NodeConfig, NodeFile};
 use tonic::codegen::http::uri::Authority;
 
-use super::amounts::size;
+use super::amounts::{duration, size};
 use super::error::Problems;
 use super::{ByteSize, Settings, check};
 use crate::owned_range::OwnedRange;
 
 const MIN_CACHE_SIZE: ByteSize = ByteSize::mebibytes(1);
+const DEFAULT_REDIS_STALENESS: Duration = Duration::from_secs(1);
+const MIN_REDIS_STALENESS: Duration = Duration::from_millis(100);
 const VALIDATORS: usize = 4;
 
 /// The checked `edge` section.
@@ -23,12 +26,15 @@ pub struct EdgeSettings {
     pub upstream: Vec<String>,
     /// The capacity of the cache. `None`: derived from the memory limit.
     pub cache_size: Option<ByteSize>,
+    /// The staleness bound of reads on the Redis port.
+    pub redis_max_staleness: Duration,
 }
 
 /// The settings of a node of any layer. They are valid only if no problem was noted.
 pub(super) fn settings(problems: &mut Problems, file: &NodeFile) -> Option<Settings> {
     if file.config.shards.is_none() {
-        forbid(problems, "without `shards`", [("archive", file.archive.is_some()), ("redis", file.redis.is_some())]);
+        let has_stray_redis = file.redis.is_some() && file.edge.is_none();
+        forbid(problems, "without `shards`", [("archive", file.archive.is_some()), ("redis", has_stray_redis)]);
     }
     if let Some(archive) = &file.archive {
         addresses(problems, "archive.validators", &archive.validators);
@@ -53,7 +59,12 @@ pub(super) fn edge(problems: &mut Problems, config: &EdgeConfig) -> EdgeSettings
     }
     addresses(problems, "edge.upstream", &config.upstream);
     let cache_size = config.cache_size.as_ref().and_then(|text| size(problems, "edge.cacheSize", text, MIN_CACHE_SIZE));
-    EdgeSettings { region: config.region.clone(), upstream: config.upstream.clone(), cache_size }
+    let redis_max_staleness = config
+        .redis_max_staleness
+        .as_ref()
+        .and_then(|text| duration(problems, "edge.redisMaxStaleness", text, MIN_REDIS_STALENESS))
+        .unwrap_or(DEFAULT_REDIS_STALENESS);
+    EdgeSettings { region: config.region.clone(), upstream: config.upstream.clone(), cache_size, redis_max_staleness }
 }
 
 /// An edge stores nothing, so its settings have no tiers and an empty root.
@@ -128,6 +139,10 @@ mod tests {
     #[test]
     fn an_edge_needs_upstream_addresses_and_takes_no_storage() {
         assert!(invalid_fields("edge: {upstream: ['localhost:7400', '[::1]:7400']}").is_empty());
+        assert_eq!(
+            invalid_fields("redis: {listen: '127.0.0.1:0'}\nedge: {upstream: ['localhost:1'], redisMaxStaleness: 1ms}"),
+            ["edge.redisMaxStaleness"]
+        );
         assert_eq!(invalid_fields("edge: {upstream: []}"), ["edge.upstream"]);
         assert_eq!(
             invalid_fields("root: /data\nedge: {upstream: [localhost], cacheSize: 1Ki}"),

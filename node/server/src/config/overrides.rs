@@ -6,7 +6,7 @@
 use serde_yaml::{Mapping, Value};
 use thermocline_node_config::{
     ANNOUNCED_HOST_VARIABLE, BATCH_GET_LIMIT_VARIABLE, READ_CONFIRMATION_VARIABLE, REDIS_CLUSTER_VARIABLE,
-    SNAPSHOT_RATE_VARIABLE,
+    REDIS_LISTEN_VARIABLE, SNAPSHOT_RATE_VARIABLE,
 };
 use thermocline_notation::document::{self, Limit, MAX_DEPTH};
 
@@ -30,6 +30,7 @@ impl Override {
             ("readConfirmation", text(READ_CONFIRMATION_VARIABLE)),
             ("batchGetLimit", text(BATCH_GET_LIMIT_VARIABLE)),
             ("snapshotBytesPerSecond", text(SNAPSHOT_RATE_VARIABLE)),
+            ("redis.listen", text(REDIS_LISTEN_VARIABLE)),
             ("redisCluster.enabled", switch(REDIS_CLUSTER_VARIABLE)),
             ("redisCluster.announcedHost", text(ANNOUNCED_HOST_VARIABLE)),
         ];

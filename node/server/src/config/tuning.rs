@@ -32,7 +32,7 @@ pub struct Configuration {
     pub authority: Option<AuthorityConfig>,
     /// The cell to which an Active node ships its changes.
     pub archive: Option<ArchiveConfig>,
-    /// The Redis listener of an Active node.
+    /// The Redis listener of an Active node or an edge.
     pub redis: Option<RedisConfig>,
     /// How leaders confirm reads, if not by the cluster's default.
     pub read_confirmation: Option<ReadConfirmation>,

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use prometheus::proto::MetricFamily;
 use thermocline_node_config::MemoryBudget;
 use thermocline_proto::v1;
+use thermocline_redis::Proxy;
 use thermocline_security::Dialer;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -48,6 +49,11 @@ pub(crate) trait Layer: Send + Sync {
 
     /// Adds the services of the admin port. A secured node also serves them on its client port.
     fn admin_routes(&self, routes: Routes) -> Routes;
+
+    /// The server of the Redis port.
+    fn redis(&self) -> Option<Proxy> {
+        None
+    }
 
     /// It is polled, and must not block.
     fn health(&self) -> NodeHealth;

@@ -12,14 +12,14 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-use super::connections::{Acceptor, Connection, Timeouts, protocols};
+use super::connections::{Acceptor, Connection, Timeouts, protocols, redis};
 use super::descriptors::{self, ConnectionLimits};
 use super::listener::{Bound, Listeners};
 use super::serve::{guarded, reflection, server};
 use super::{NodeError, Stopped, seed};
 use crate::admission::AdmissionPool;
 use crate::args::RequestLimits;
-use crate::config::{Configuration, Settings};
+use crate::config::{Announcement, Configuration, Settings};
 use crate::health::{self, HealthBoard};
 use crate::layers::{self, Context, LayerError, Reporter, StatusService};
 use crate::metrics::NodeMetrics;
@@ -31,7 +31,7 @@ use crate::{facade, memory};
 pub(crate) struct LayerNode {
     pub(crate) addresses: Addresses,
     reporter: Arc<Reporter>,
-    /// Ends the gRPC listeners.
+    /// Ends the gRPC and Redis listeners.
     draining: CancellationToken,
     /// Ends the probes and the layer.
     running: CancellationToken,
@@ -48,7 +48,9 @@ impl LayerNode {
         metrics: Arc<NodeMetrics>,
         security: Option<Arc<Security>>,
     ) -> Result<Self, LayerError> {
-        let bound = Bound::bind(&configuration.settings)?;
+        let bound =
+            Bound::bind(&configuration.settings)?.with_redis(configuration.redis.as_ref().map(|redis| redis.listen))?;
+        let announcement = Arc::new(configuration.protocols.announcement.clone());
         let is_edge = configuration.edge.is_some();
         let context = Context {
             budget: memory::budget(&configuration.settings),
@@ -74,7 +76,7 @@ impl LayerNode {
         node.spawn_tasks(&settings, budget.limit, loads);
         // The peers' share of the descriptors stays free for the layer's own connections.
         let connections = ConnectionLimits::within(descriptors::limit(), budget.connections(), true);
-        node.serve(bound.listen()?, connections, is_edge, security)?;
+        node.serve(bound.listen()?, connections, is_edge, announcement, security)?;
         Ok(node)
     }
 
@@ -117,8 +119,9 @@ impl LayerNode {
     fn serve(
         &mut self,
         listeners: Listeners,
-        limits: ConnectionLimits,
+        mut limits: ConnectionLimits,
         is_edge: bool,
+        announcement: Arc<Announcement>,
         security: Option<Arc<Security>>,
     ) -> Result<(), NodeError> {
         let (reporter, health) = tonic_health::server::health_reporter();
@@ -136,6 +139,13 @@ impl LayerNode {
         let acceptor = |name, limit, stop: &CancellationToken| {
             Acceptor::new(limit, Timeouts::default(), self.reporter.metrics.resources.listener(name), stop.clone())
         };
+        if let Some((listener, proxy)) = listeners.redis.zip(layer.redis()) {
+            let (limit, security) = (limits.kv / 2, security.clone());
+            limits.kv -= limit;
+            let serve =
+                move |new: Connection| redis::relay(proxy.clone(), security.clone(), Arc::clone(&announcement), new);
+            self.listeners.spawn(acceptor("redis", limit, &self.draining).run(listener, serve));
+        }
         let serve = guarded(security.clone(), Port::Client, server(), client);
         let serve = move |new: Connection| serve(if is_edge { new.with_max_age(edge_connection_age()) } else { new });
         self.listeners.spawn(acceptor("kv", limits.kv, &self.draining).run(listeners.kv, serve));

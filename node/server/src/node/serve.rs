@@ -168,6 +168,9 @@ impl Node {
         self.report(reporter);
         let mut routes = Routes::new(kv).add_service(service).add_service(reflection()?);
         routes = routes.add_service(Metered::new(transfer, Arc::clone(&facade.metrics)));
+        if let Some(frontend) = redis.clone() {
+            routes = routes.add_service(self.relayed_sessions(frontend, limits.kv));
+        }
         if let Some(reads) = reads {
             let reads = Counted::new(reads, facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(reads, Arc::clone(&facade.metrics)));

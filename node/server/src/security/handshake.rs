@@ -40,6 +40,11 @@ impl Peer {
         Self { port, address, uses_tls: false, identity: None, is_member: false, outdated, logins }
     }
 
+    /// The client of an edge.
+    pub(crate) fn relayed(address: Option<SocketAddr>, uses_tls: bool) -> Self {
+        Self { uses_tls, ..Self::plaintext(Port::Client, address) }
+    }
+
     pub(super) fn source(&self) -> Option<IpAddr> {
         self.address.map(|address| address.ip())
     }

@@ -44,6 +44,7 @@ pub(super) fn role(path: &str) -> Role {
             Role::Admin
         }
         ("thermocline.authority.v1.AuthorityRestore", _) => Role::Admin,
+        ("thermocline.v1.RedisSessions", _) => Role::Only(MemberRole::Edge),
         ("thermocline.v1.Security", _) => Role::CertifiedMember,
         ("thermocline.authority.v1.ValidatorAdmin", "SetMembership") => Role::Only(MemberRole::Operator),
         ("thermocline.authority.v1.ValidatorPeer", _) => Role::Only(MemberRole::Validator),
@@ -114,6 +115,7 @@ mod tests {
             ("v1.Capacity/Advise", "operator active"),
             ("v1.Prefixes/SetRules", "operator active"),
             ("v1.Edge/Preload", "operator active"),
+            ("v1.RedisSessions/RelaySession", "edge"),
             ("v1.Unlisted/Method", "operator active"),
             ("v1.Security/SetBundle", "operator"),
             ("replica.v1.Replicas/Append", "active"),

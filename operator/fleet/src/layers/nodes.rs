@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use thermocline_crds::v1alpha1::{Layer, ValidatedCluster, ValidatedPool, ValidatedTier};
-use thermocline_node_config::{AuthorityConfig, EdgeConfig, NodeConfig, ShardsConfig};
+use thermocline_node_config::{AuthorityConfig, EdgeConfig, NodeConfig, RedisConfig, ShardsConfig};
 use thermocline_proto::v1;
 
 use crate::desired::{Desired, DesiredNode, fingerprint, run_of};
@@ -82,12 +82,16 @@ impl Pool<'_> {
     fn edges(&self, roster: &mut Roster, placement: &impl Placement) -> Vec<DesiredNode> {
         let (spec, mut config) = (self.parts.extensions_of(self.pool), EdgeConfig::default());
         config.cache_size = spec.cache_capacity().ok().flatten().map(|size| size.to_string());
+        config.redis_max_staleness = spec.redis_max_staleness;
         config.region = spec.region.unwrap_or_default();
         let edge = |(number, leaves)| {
             let mut node = DesiredNode { leaves, ..self.node(number, placement) };
             node.run.config.root = None;
+            let address = node.run.config.listen.kv.ip();
             node.run.edit_sections(|sections| {
                 sections.edge = Some(config.clone());
+                sections.redis = self.parts.redis_port.map(|port| RedisConfig::new((address, port).into()));
+                sections.disables_redis_cluster = self.parts.redis_cluster.enabled == Some(false);
                 sections.batch_get_limit.clone_from(&self.parts.batch_get_limit);
             });
             node

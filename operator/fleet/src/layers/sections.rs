@@ -9,7 +9,7 @@ use serde_json::json;
 use thermocline_crds::v1alpha1::{Layer, ReadConfirmation};
 use thermocline_node_config::{
     ANNOUNCED_HOST_VARIABLE, ArchiveConfig, AuthorityConfig, BATCH_GET_LIMIT_VARIABLE, EdgeConfig,
-    READ_CONFIRMATION_VARIABLE, REDIS_CLUSTER_VARIABLE, RedisConfig, SNAPSHOT_RATE_VARIABLE,
+    READ_CONFIRMATION_VARIABLE, REDIS_CLUSTER_VARIABLE, REDIS_LISTEN_VARIABLE, RedisConfig, SNAPSHOT_RATE_VARIABLE,
 };
 
 use crate::desired::run_of;
@@ -96,6 +96,7 @@ impl NodeRun {
             (SNAPSHOT_RATE_VARIABLE, sections.snapshot_rate),
             (REDIS_CLUSTER_VARIABLE, sections.disables_redis_cluster.then(|| false.to_string())),
             (ANNOUNCED_HOST_VARIABLE, sections.announced_host),
+            (REDIS_LISTEN_VARIABLE, sections.edge.and(sections.redis).map(|redis| redis.listen.to_string())),
         ];
         all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
@@ -104,6 +105,8 @@ impl NodeRun {
     #[must_use]
     pub fn overrides(&self) -> Vec<String> {
         let Sections { edge, authority, archive, redis, .. } = self.sections();
+        // A released edge refuses the section, so it gets a variable.
+        let redis = redis.filter(|_| edge.is_none());
         let all = [
             ("edge", json!(edge)),
             ("authority", json!(authority)),

@@ -37,7 +37,9 @@ fn each_layer_gets_its_sections_and_only_active_nodes_have_shards() {
     assert_eq!(active.sections().archive.unwrap().validators, addresses(&[6, 7, 8, 9], 7400));
     assert_eq!(active.overrides()[1], r#"redis={"listen":"127.0.9.2:6379"}"#);
     assert_eq!(edge.sections().edge.unwrap().upstream, addresses(&[1, 2, 3], 7400));
-    assert_eq!((&edge.config.root, edge.redis()), (&None, None));
+    assert_eq!((&edge.config.root, edge.redis()), (&None, "127.0.9.5:6379".parse().ok()));
+    assert_eq!(edge.variables(), [("THERMOCLINE_REDIS_LISTEN", "127.0.9.5:6379".to_owned())]);
+    assert_eq!(edge.overrides().len(), 1, "a released edge refuses the section redis");
     let witnesses = nodes.values().filter_map(|node| Some(node.run.sections().authority?.witness));
     assert!(witnesses.eq([false, false, false, true]));
     assert!(nodes.values().all(|node| node.run.config.shards.is_some() == (node.pool == "main")));
@@ -81,10 +83,11 @@ fn protocol_settings_restart_only_the_nodes_that_use_them_and_add_no_field_that_
         let (old, new) = (&before[&name].run, &node.run);
         let expected: &[&str] = match node.pool.as_str() {
             "main" => &["4Mi", "1Gi", "false", "cache"],
-            "edge" => &["4Mi"],
+            "edge" => &["4Mi", "false"],
             _ => &[],
         };
-        assert_eq!(new.variables().into_iter().map(|(_, value)| value).collect::<Vec<_>>(), expected);
+        let added = new.variables().into_iter().filter(|variable| !old.variables().contains(variable));
+        assert_eq!(added.map(|(_, value)| value).collect::<Vec<_>>(), expected);
         assert_eq!((&old.config, old.overrides()), (&new.config, new.overrides()));
         assert_eq!(old.fingerprint == new.fingerprint, expected.is_empty());
     }

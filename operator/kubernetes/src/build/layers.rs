@@ -9,7 +9,7 @@ use thermocline_crds::v1alpha1::{LAYER_LABEL, Layer};
 use thermocline_fleet::home::{NodeRun, Protection};
 use thermocline_fleet::roster::pool_of;
 
-use super::{Owner, budget, services};
+use super::{Owner, budget, services, with_redis};
 use crate::names::{layer_labels, layers_service, of_pool};
 
 /// Takes the pod of an edge or a validator out of the Active layer's Services and budget, and spreads it within its own pool.
@@ -31,6 +31,7 @@ pub(super) fn separate(metadata: &mut ObjectMeta, spec: &mut PodSpec, cluster: &
 pub fn layer_services(owner: &Owner, runs: &[&NodeRun]) -> Vec<Service> {
     let Some(run) = runs.iter().find(|run| !run.layer().is_active()) else { return Vec::new() };
     let [headless, clients] = services(owner, &run.config.listen);
+    let clients = with_redis(clients, runs.iter().find_map(|run| run.redis()).map(|address| address.port()));
     let narrowed = |mut service: Service, name, pool| {
         service.metadata = metadata(owner, name);
         service.spec.get_or_insert_default().selector = Some(layer_labels(&owner.cluster, pool));

@@ -262,6 +262,8 @@ fn services_and_budgets_select_only_the_pods_of_their_layer() {
         Vec::from_iter(all),
         ["demo-nodes: main-0", "demo: main-0", "demo-layers: edge-3 ledger-5", "demo-edge: edge-3"]
     );
+    let ports = layer_services(&owner, &runs).pop().unwrap().spec.unwrap().ports.unwrap();
+    assert!(ports.iter().any(|port| port.port == 6379), "{ports:?}");
     let budgets = layer_budgets(&owner, &runs).into_iter().map(|budget| budget.spec.unwrap());
     let budgets = budgets.map(|spec| (selected(spec.selector.unwrap().match_labels), spec.min_available));
     assert_eq!(serde_json::json!(Vec::from_iter(budgets)), serde_json::json!([["edge-3", 1], ["ledger-5", 3]]));

@@ -1,7 +1,7 @@
 //! The Redis listener of a cluster: what spans nodes or shards, and its security.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,10 +14,14 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 
 const NODES: [&str; 3] = ["main-0", "main-1", "main-2"];
 
-pub(crate) struct Connection<S>(S, redis::Parser);
+pub(crate) struct Connection<S>(pub(crate) S, redis::Parser);
 
 pub(crate) fn plaintext(cluster: &Cluster, node: &str) -> Result<Connection<TcpStream>> {
-    let stream = TcpStream::connect(cluster.redis(node)?)?;
+    connect(cluster.redis(node)?)
+}
+
+pub(crate) fn connect(address: SocketAddr) -> Result<Connection<TcpStream>> {
+    let stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
     Ok(Connection(stream, redis::Parser::new()))
 }
@@ -55,7 +59,7 @@ impl<S: Read + Write> Connection<S> {
         commands.map(|_| self.receive()).collect()
     }
 
-    fn receive(&mut self) -> Result<String> {
+    pub(crate) fn receive(&mut self) -> Result<String> {
         Ok(words(&self.1.parse_value(&mut self.0)?))
     }
 

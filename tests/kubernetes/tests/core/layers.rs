@@ -118,6 +118,8 @@ fn a_write_through_an_edge_reaches_the_archive_and_outlives_a_validators_volume(
     {
         assert_eq!(place.field(&format!("pod/{pod}"), "{.spec.volumes[*].secret.secretName}"), secret);
     }
+    let replies = exchange(&place, "service/demo-eu", 6379, "INCR visits\r\nGET visits\r\nQUIT\r\n");
+    assert_eq!(replies, [":1", "$1", "1", "+OK"]);
     scale_edges(&place);
     lose_a_validators_volume(&place);
     assert!(place.plugin(&["shards"]).contains("main-"), "the plugin uses the Active nodes");

@@ -21,6 +21,8 @@ pub(super) async fn status(context: &Context) -> Ended {
     let objects = fleet::store(&layout).list().map_err(fleet::failure("reading the cluster's objects"))?;
     let supervisor = SupervisorRecord::alive(&layout).map(|record| record.process.pid);
     let processes = NodeProcess::alive(&layout);
+    // The status must work on a damaged state directory too.
+    let addresses = super::up::addresses(&layout).unwrap_or_default();
     let mut nodes = Vec::new();
     let mut rows = Vec::new();
     let mut reasons = Vec::new();
@@ -41,17 +43,19 @@ pub(super) async fn status(context: &Context) -> Ended {
             format!("{} {} ({} keys)", tier.name, bytes(used), estimate(keys))
         });
         let tiers: Vec<String> = tiers.collect();
+        let redis = addresses.iter().find(|node| node.name == object.name()).and_then(|node| node.redis);
         rows.push(vec![
             object.name().to_owned(),
             state.clone(),
             process.map_or_else(|| "-".to_owned(), |pid| pid.to_string()),
             told.kv_address.clone().unwrap_or_default(),
             told.restarts.unwrap_or(0).to_string(),
+            redis.map_or_else(|| "-".to_owned(), |address| address.to_string()),
             tiers.join(", "),
         ]);
         let reason = supervisor.and_then(|_| why(&layout, object.name(), &told, process.is_some()));
         nodes.push(serde_json::json!({
-            "name": object.name(), "state": state, "process": process, "reason": reason, "status": told,
+            "name": object.name(), "state": state, "process": process, "reason": reason, "status": told, "redis": redis,
         }));
         reasons.extend(reason.map(|reason| format!("{}: {reason}\n", object.name())));
     }
@@ -79,7 +83,7 @@ pub(super) async fn status(context: &Context) -> Ended {
         let proposals = proposals.map_or_else(String::new, |found| {
             format!("proposals waiting for approval: {} ({} urgent); {}\n", found.waiting, found.urgent, found.message)
         });
-        let table = context.printer.table(&["NODE", "STATE", "PROCESS", "KV", "RESTARTS", "TIERS"], rows);
+        let table = context.printer.table(&["NODE", "STATE", "PROCESS", "KV", "RESTARTS", "REDIS", "TIERS"], rows);
         format!("{who}\nstate: {}\n{balance}{proposals}{table}{}", layout.root().display(), reasons.concat())
     })?;
     if let Some(free) = free(layout.root()).filter(|free| *free < LEAST_FREE) {

@@ -241,7 +241,7 @@ fn spawn_supervisor(layout: &Layout) -> Result<std::process::Child, CommandError
         .map_err(|source| CommandError::Read { path: program, source })
 }
 
-fn addresses(layout: &Layout) -> Result<Vec<NodeAddresses>, CommandError> {
+pub(super) fn addresses(layout: &Layout) -> Result<Vec<NodeAddresses>, CommandError> {
     NodeAddresses::read(layout).map_err(|source| CommandError::Read { path: layout.layers(), source })
 }
 
@@ -253,7 +253,7 @@ fn tell_next_steps(context: &Context, layout: &Layout) -> Ended {
         .map(|node| serde_json::json!({ "name": node.name, "kv": node.kv, "admin": node.admin, "http": node.http }))
         .collect();
     let all = addresses(layout)?;
-    let redis: Vec<_> = all.iter().filter_map(|node| node.redis).collect();
+    let redis: Vec<_> = all.iter().filter(|node| node.layer.is_active()).filter_map(|node| node.redis).collect();
     let layered: Vec<_> = all.iter().filter(|node| !node.layer.is_active()).collect();
     let answer = serde_json::json!({ "home": layout.root(), "nodes": nodes, "layers": layered, "redis": redis });
     context.printer.print(&answer, |_| {

@@ -7,6 +7,7 @@ mod admin;
 mod forward;
 mod kv;
 mod records;
+mod redis;
 mod route;
 mod transfer;
 
@@ -22,6 +23,7 @@ use thermocline_proto::v1::kv_server::KvServer;
 use thermocline_proto::v1::records_server::RecordsServer;
 use thermocline_proto::v1::transfer_server::TransferServer;
 use thermocline_proto::watch::{self, WatchServer};
+use thermocline_redis::Proxy;
 use thermocline_security::MemberRole;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -44,9 +46,12 @@ struct EdgeService {
     edge: Arc<Edge>,
     region: Arc<str>,
     batch_get_limit: Option<ByteSize>,
+    redis_staleness_ms: u64,
+    /// The limit on large Redis replies from the cache.
+    redis_reply_bytes: usize,
     metrics: Arc<NodeMetrics>,
     requests: AdmissionPool,
-    /// Counts the memory of relayed scans and watches.
+    /// Counts the memory of relayed scans, watches and Redis connections.
     streams: AdmissionPool,
     draining: CancellationToken,
 }
@@ -60,6 +65,8 @@ pub(super) fn open(context: &Context, settings: &EdgeSettings) -> Result<Arc<dyn
         edge: Arc::new(Edge::new(upstream, cache_bytes.try_into()?, Box::new(move || clock.monotonic()))),
         region: settings.region.as_str().into(),
         batch_get_limit: context.configuration.protocols.batch_get_limit,
+        redis_staleness_ms: u64::try_from(settings.redis_max_staleness.as_millis()).unwrap_or(u64::MAX),
+        redis_reply_bytes: (context.budget.responses / 2).try_into()?,
         metrics: Arc::clone(&context.metrics),
         requests: context.requests.clone(),
         streams: AdmissionPool::new(Limits { running: 0, waiting: 0, bytes: stream_bytes.try_into()? }),
@@ -102,6 +109,10 @@ impl Layer for EdgeService {
 
     fn admin_routes(&self, routes: Routes) -> Routes {
         routes.add_service(EdgeServer::new(self.clone()).max_decoding_message_size(admin::MAX_REQUEST_BYTES))
+    }
+
+    fn redis(&self) -> Option<Proxy> {
+        Some(Proxy::new(Arc::new(self.clone()), Arc::new(self.clone()), self.redis_reply_bytes))
     }
 
     /// An edge stays ready when it is cut off, because it still serves the reads whose bound allows it.

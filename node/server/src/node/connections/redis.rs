@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thermocline_redis::{AuditCompletion, Frontend, Link, Stream};
+use thermocline_redis::{AuditCompletion, Frontend, Gate, Link, Proxy, Stream};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
@@ -18,13 +18,40 @@ use crate::security::{Port, RedisGate, Security};
 /// The protocol has no server-side ping, so TCP must find the clients that have vanished.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
-/// On a secured node, the connection uses TLS if the client starts a handshake.
 pub(crate) async fn serve(
     frontend: Arc<Frontend>,
     security: Option<Arc<Security>>,
     announcement: Arc<Announcement>,
-    mut connection: Connection,
+    connection: Connection,
 ) {
+    let Some(Accepted { stream, link, gate }) = accept(security, announcement, connection).await else { return };
+    frontend.serve(stream, link, gate).await;
+}
+
+/// As [`serve`], on an edge. The Active node checks the login.
+pub(crate) async fn relay(
+    proxy: Proxy,
+    security: Option<Arc<Security>>,
+    announcement: Arc<Announcement>,
+    connection: Connection,
+) {
+    let Some(Accepted { stream, link, .. }) = accept(security, announcement, connection).await else { return };
+    let uses_tls = link.tls.is_some();
+    proxy.serve(stream, link, uses_tls).await;
+}
+
+struct Accepted {
+    stream: Box<dyn Stream>,
+    link: Box<Tracked>,
+    gate: Option<Box<dyn Gate>>,
+}
+
+/// On a secured node, the connection uses TLS if the client starts a handshake.
+async fn accept(
+    security: Option<Arc<Security>>,
+    announcement: Arc<Announcement>,
+    mut connection: Connection,
+) -> Option<Accepted> {
     connection.keep_alive(KEEPALIVE);
     let (info, canonical) =
         (connection.connect_info(), |one: SocketAddr| SocketAddr::new(one.ip().to_canonical(), one.port()));
@@ -37,21 +64,36 @@ pub(crate) async fn serve(
         activity: Arc::clone(&connection.activity),
         request: None,
     });
-    let Some(security) = security else { return frontend.serve(Box::new(connection), link, None).await };
+    let Some(security) = security else { return Some(Accepted { stream: Box::new(connection), link, gate: None }) };
     let mut peer = Peer::plaintext(Port::Client, address);
-    let stream: Box<dyn Stream> = match connection.peek().await {
-        Ok(TLS_RECORD) => match Box::pin(peer.accept_tls(&security, connection)).await {
-            Some(stream) => {
-                let server_name = stream.get_ref().1.server_name().map(str::to_owned);
-                link.tls = Some(Tls { security: Arc::clone(&security), server_name });
-                Box::new(stream)
-            }
-            None => return,
-        },
-        Ok(_) => Box::new(connection),
-        Err(_) => return,
+    let stream: Box<dyn Stream> = if connection.peek().await.ok()? == TLS_RECORD {
+        let stream = Box::pin(peer.accept_tls(&security, connection)).await?;
+        let server_name = stream.get_ref().1.server_name().map(str::to_owned);
+        link.tls = Some(Tls { security: Arc::clone(&security), server_name });
+        Box::new(stream)
+    } else {
+        Box::new(connection)
     };
-    frontend.serve(stream, link, Some(Box::new(RedisGate::new(security, peer)))).await;
+    Some(Accepted { stream, link, gate: Some(Box::new(RedisGate::new(security, peer))) })
+}
+
+/// Starts the audit entry of a command.
+pub(crate) fn audit(
+    address: Option<SocketAddr>,
+    user: Option<&str>,
+    action: &str,
+    resource: String,
+) -> AuditCompletion {
+    let mut entry = Entry::of_command(address, action);
+    user.unwrap_or(ANONYMOUS).clone_into(&mut entry.user);
+    entry.resource = resource;
+    Box::new(move |error: Option<&str>| {
+        entry.finish(match error {
+            None => Outcome::Ok,
+            Some(code @ ("NOAUTH" | "NOPERM")) => Outcome::Denied(code.to_owned()),
+            Some(code) => Outcome::Failed(code.to_owned()),
+        });
+    })
 }
 
 struct Tracked {
@@ -90,16 +132,7 @@ impl Link for Tracked {
     }
 
     fn audit(&self, user: Option<&str>, action: &str, resource: String) -> Option<AuditCompletion> {
-        let mut entry = Entry::of_command(self.address, action);
-        user.unwrap_or(ANONYMOUS).clone_into(&mut entry.user);
-        entry.resource = resource;
-        Some(Box::new(move |error: Option<&str>| {
-            entry.finish(match error {
-                None => Outcome::Ok,
-                Some(code @ ("NOAUTH" | "NOPERM")) => Outcome::Denied(code.to_owned()),
-                Some(code) => Outcome::Failed(code.to_owned()),
-            });
-        }))
+        Some(audit(self.address, user, action, resource))
     }
 
     fn shutdown(&self) -> CancellationToken {

@@ -3,6 +3,7 @@
 mod api;
 mod latency;
 mod permissions;
+mod redis_port;
 mod staleness;
 
 use std::net::SocketAddr;

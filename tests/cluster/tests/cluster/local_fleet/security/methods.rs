@@ -162,9 +162,10 @@ async fn strangers_are_refused(fleet: &Fleet, port: u16, paths: &BTreeSet<String
 
 /// An edge may call the data API of an Active node, and a validator nothing.
 async fn roles_are_confined(fleet: &Fleet, paths: &BTreeSet<String>) {
-    for (role, services) in
-        [("edge", &["v1.Kv/", "v1.Records/", "v1.Transfer/"][..]), ("validator", &["v1.ValidatorPeer/"])]
-    {
+    for (role, services) in [
+        ("edge", &["v1.Kv/", "v1.Records/", "v1.RedisSessions/", "v1.Transfer/"][..]),
+        ("validator", &["v1.ValidatorPeer/"]),
+    ] {
         let [chain, key] = ["crt", "key"].map(|file| fleet.secret_file(&format!("demo-security-{role}/tls.{file}")));
         let credentials = fleet.anonymous().with_certificate(chain, key);
         for port in PORTS {

@@ -1,0 +1,5 @@
+# expect: spec.redisMaxStaleness
+apiVersion: thermocline.dev/v1alpha1
+kind: StoragePool
+metadata: {name: eu}
+spec: {cluster: demo, layer: Edge, region: eu, redisMaxStaleness: soon}
