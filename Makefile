@@ -102,6 +102,10 @@ test-chain: bootstrap ### The chain example under leader kills, with generated b
 test-mobile: bootstrap ### Seeded scripts of mobile devices that go offline, are killed and conflict (MOBILE_SCRIPTS=10000)
 	@MOBILE_SCRIPTS=$${MOBILE_SCRIPTS:-10000} scripts/test --lib -E 'package(thermocline-mobile)' $(ARGS)
 
+test-kotlin: bootstrap ### Lint the Kotlin bindings, and test them on the JVM against a local cluster (needs Maven)
+	@scripts/build
+	@scripts/mobile-kotlin
+
 ##@ Static checks
 
 check: bootstrap format features imports lint generated suites examples ## The static checks of CI: formatters, linters, imports, test suites and generated files

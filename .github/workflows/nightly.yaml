@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        targets: [test-slow test-long, lint-minimal semver test-upgrade, test-redis, e2e-full]
+        targets: [test-slow test-long, lint-minimal semver test-upgrade, test-redis test-kotlin, e2e-full]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     env:
