@@ -77,6 +77,24 @@ fn a_few_deletes_in_an_expedited_range_free_their_space_under_writes() {
     assert_eq!([199, 200].map(|number| value(&engine, &hashed(number))), [None, Some(value_of(200))]);
 }
 
+#[test]
+fn a_few_deletes_in_an_expedited_range_free_their_space_under_a_fastest_tier() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &SIZES);
+    fill(&engine, hashed, 0..4000);
+    move_all(&engine, "cold");
+    let in_cold = || engine.range_size(&KeyRange::all()).unwrap().tier_bytes[2];
+    let (before, ranges) = (in_cold(), vec![KeyRange::prefix(b"user")]);
+    let rule = TierRule::new("users".to_owned(), ranges.clone(), Some("cold".to_owned()), None);
+    engine.set_tier_rules(&[rule]).unwrap();
+    engine.expedite_reclaim(ranges);
+    (0..200).for_each(|number| _ = engine.delete(&hashed(number), Durability::Wal).unwrap());
+    // The rule acts before the reclaimer does.
+    engine.place().unwrap();
+    eventually("the slowest tier shrinks", || in_cold() < before / 100 * 97);
+    assert_eq!([199, 200].map(|number| value(&engine, &hashed(number))), [None, Some(value_of(200))]);
+}
+
 fn keys(engine: &Engine) -> u64 {
     engine.stats().tiers.iter().map(|tier| tier.keys).sum()
 }
