@@ -16,6 +16,7 @@ use super::{Interrupts, Moved, Mover};
 use crate::cancel::Cancel;
 use crate::error::{EngineError, Result, chain};
 use crate::format::keys;
+use crate::format::record::RecordKind;
 use crate::placement::{Bounds, Pending, RuleTable, TierRules};
 use crate::range::KeyRange;
 use crate::stats::MoveReason;
@@ -286,12 +287,18 @@ impl Mover {
             part = covered;
             let cancel = Cancel::default();
             self.throttle(to, bytes, self.policy_pace(), &Interrupts { cancel: &cancel, lease: None })?;
+            // The reclaimer finds the space that deletes free by their tombstones, and the slowest tier has none.
+            let is_expedited = |key: &[u8]| self.control.expedited.lock().iter().any(|range| range.contains(key));
+            let keep = |key: &[u8], kind: RecordKind| {
+                // A pin may have replaced the rule since this turn began.
+                self.placer.heat.placement.rules.bounds(key).is_pinned_above(to)
+                    || (kind == RecordKind::Tombstone && is_expedited(key))
+            };
             let demotion = Demotion {
                 from,
                 to,
                 reason: MoveReason::Demote,
-                // A pin may have replaced the rule since this turn began.
-                keep: &|key, _| self.placer.heat.placement.rules.bounds(key).is_pinned_above(to),
+                keep: &keep,
                 lookups: Lookups::Avoided,
                 pace: None,
                 cancel: &cancel,
