@@ -95,6 +95,23 @@ fn a_few_deletes_in_an_expedited_range_free_their_space_under_a_fastest_tier() {
     assert_eq!([199, 200].map(|number| value(&engine, &hashed(number))), [None, Some(value_of(200))]);
 }
 
+#[suite::slow]
+#[test]
+fn large_deleted_values_in_an_expedited_range_free_their_space_beside_small_records() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = sized::open(directory.path(), &[512, 1024]);
+    // Together they exceed what any single delete may have rewritten.
+    let (count, large) = (300, (0..1000).flat_map(value_of).collect::<Vec<u8>>());
+    (0..count).for_each(|number| _ = put(&engine, &sized::ordered(number), &large));
+    fill(&engine, hashed, 0..RECORDS);
+    move_all(&engine, "cold");
+    assert!(used(&engine)[1] > 280 * MIB, "{:?}", used(&engine));
+    (0..count).for_each(|number| _ = engine.delete(&sized::ordered(number), Durability::Wal).unwrap());
+    engine.expedite_reclaim(vec![KeyRange::all()]);
+    eventually("only the small records are left", || used(&engine)[1] < 64 * MIB);
+    assert_eq!(value(&engine, &hashed(0)), Some(value_of(0)));
+}
+
 fn keys(engine: &Engine) -> u64 {
     engine.stats().tiers.iter().map(|tier| tier.keys).sum()
 }
