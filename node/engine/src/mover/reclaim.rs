@@ -333,11 +333,11 @@ impl<'a> Reclaimer<'a> {
     fn superseding(&self, tier: usize, records: &[Candidate], densities: &[f64]) -> Result<Option<KeyRange>> {
         let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(None) };
         let span = KeyRange::single(first.user_key()).hull(&KeyRange::single(last.user_key()));
-        if self.is_eager
-            && records.iter().any(|record| record.kind == RecordKind::Tombstone)
-            && self.mover.storage.tier_bytes(&span)?.iter().sum::<u64>() <= COMPACT_BYTES
-        {
-            return Ok(Some(span));
+        if self.is_eager && records.iter().any(|record| record.kind == RecordKind::Tombstone) {
+            let stored: u64 = self.mover.storage.tier_bytes(&span)?.iter().sum();
+            if stored <= COMPACT_BYTES || self.deleted_bytes(tier, records)? >= stored as f64 * DEAD_SHARE {
+                return Ok(Some(span));
+            }
         }
         for (lower, density) in densities.iter().enumerate().skip(tier + 1) {
             let stored = self.stored_bytes(lower, &span)?;
@@ -356,6 +356,21 @@ impl<'a> Reclaimer<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// Estimates the stored bytes that the tombstones hide. A tier's density says little about the values of one prefix.
+    fn deleted_bytes(&self, tier: usize, records: &[Candidate]) -> Result<f64> {
+        let storage = &self.mover.storage;
+        let tombstones: Vec<&Candidate> = records.iter().filter(|one| one.kind == RecordKind::Tombstone).collect();
+        let (step, mut bytes) = (tombstones.len().div_ceil(SAMPLE).max(1), 0.0);
+        for lower in tier + 1..storage.tiers.len() {
+            let ratio = storage.database.compression_ratio(lower);
+            for tombstone in tombstones.iter().step_by(step) {
+                let found = storage.find_in_tier(lower, &tombstone.data_key)?;
+                bytes += found.map_or(0, |found| found.value.len() * step) as f64 / ratio;
+            }
+        }
+        Ok(bytes)
     }
 
     fn supersedes(&self, record: &Candidate, lower: usize) -> Result<bool> {
