@@ -117,6 +117,20 @@ fn tiered(running: usize, repeats: usize) -> (Reader, Vec<Bytes>, tempfile::Temp
 }
 
 #[tokio::test]
+async fn an_unfinished_read_of_a_quick_tier_names_it() {
+    let (reader, keys, _directory) = tiered(1, 1000);
+    let request = async {
+        assert!(reader.suits_run(1));
+        let mut read = Box::pin(reader.fetch(keys[0].clone(), 1, true, None));
+        assert!((&mut read).now_or_never().is_none());
+        let tier = waits::current().tier_name(|tier| reader.engine().tier_name(tier));
+        read.await.unwrap();
+        tier
+    };
+    assert_eq!(waits::scope(request).await, "cold");
+}
+
+#[tokio::test]
 async fn a_run_descends_only_to_a_quick_tier_with_a_free_permit() {
     let (reader, keys, _directory) = tiered(1, 1000);
     let read = |index: usize| reader.read_single(keys[index].clone(), true, None);
