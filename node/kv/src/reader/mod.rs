@@ -92,6 +92,10 @@ impl Reader {
         deadline: Option<Instant>,
     ) -> Result<Option<Record>> {
         if self.suits_run(tier) {
+            // A run reports its tier only when it ends, and the caller may give up before. The fastest tier can be a guess.
+            if tier > 0 {
+                waits::note_tier(tier);
+            }
             match self.read_single(key.clone(), heats, deadline).await? {
                 Probe::Ready(record) => return Ok(record),
                 Probe::Needs(slower) => tier = slower,
