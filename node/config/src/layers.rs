@@ -54,7 +54,7 @@ pub struct ArchiveConfig {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RedisConfig {
-    /// The address of the listener. `THERMOCLINE_REDIS_LISTEN` overrides it.
+    /// The address of the listener.
     #[serde(deserialize_with = "crate::address")]
     pub listen: SocketAddr,
 }
