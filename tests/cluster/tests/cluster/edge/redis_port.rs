@@ -154,7 +154,7 @@ async fn a_distant_edge_serves_redis_within_its_bound() -> Result<()> {
     cluster.finish()
 }
 
-#[suite::long]
+#[suite::slow]
 #[test]
 fn a_cached_redis_read_needs_tls_a_login_and_a_permission() -> Result<()> {
     let pool = json!({"layer": "Edge", "region": "eu", "replicas": 1, "redisMaxStaleness": "1h"});
