@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 use thermocline_chain::{Block, Chain, Write, block_key, history, trace, transfers};
-use thermocline_client::{Client, Dialer, ScanOptions};
+use thermocline_client::{Client, ScanOptions};
 use thermocline_harness::{Cluster, NODES, Spec, eventually, seed};
 use thermocline_proto::v1::ExplainRequest;
 
@@ -89,9 +88,7 @@ async fn blocks_and_reorganisations_survive_leader_kills() -> Result<()> {
 async fn old_blocks_sink_and_the_archive_follows_the_surviving_branch() -> Result<()> {
     let cluster = Cluster::start(crate::archive::spec())?;
     let client = cluster.client().await?;
-    let validators = crate::archive::VALIDATORS.map(|node| cluster.kv(node).unwrap().to_string());
-    let archive = thermocline_authority_client::Client::new("", &validators, &Dialer::default())?;
-    let (archive, chain) = (archive.with_timeout(Duration::from_secs(60)), Chain::new(client.clone()));
+    let (archive, chain) = (crate::archive::cell_of(&cluster)?, Chain::new(client.clone()));
     history::until_started(&client, &archive).await?;
     cluster.split("state/")?;
 

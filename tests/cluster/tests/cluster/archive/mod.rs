@@ -6,11 +6,15 @@ mod linearizable;
 mod records;
 mod replacement;
 mod restore;
+mod retention;
 mod shipping;
+
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::json;
-use thermocline_client::Authenticated;
+use thermocline_authority_client as authority;
+use thermocline_client::{Authenticated, Dialer};
 use thermocline_harness::{Cluster, NODES, Spec, eventually};
 use thermocline_proto::v1::{self, archive_client::ArchiveClient};
 
@@ -28,6 +32,11 @@ pub(crate) fn spec() -> Spec {
         .object("StorageTier", "cold", json!({"size": "2Gi"}))
         .object("StoragePool", "ledger", cell)
         .pool(json!({"archive": {"pool": "ledger", "coldAfter": "10s"}}))
+}
+
+pub(crate) fn cell_of(cluster: &Cluster) -> Result<authority::Client> {
+    let addresses = VALIDATORS.iter().map(|node| Ok(cluster.kv(node)?.to_string())).collect::<Result<Vec<_>>>()?;
+    Ok(authority::Client::new("", &addresses, &Dialer::default())?.with_timeout(Duration::from_secs(60)))
 }
 
 pub(crate) fn archivers(cluster: &Cluster) -> Result<Vec<ArchiveClient<Authenticated>>> {

@@ -1,14 +1,12 @@
 //! The loss of a cluster together with its cell.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use thermocline_authority_client as authority;
-use thermocline_client::{Client, Dialer};
+use thermocline_client::Client;
 use thermocline_harness::requests::noise;
 use thermocline_harness::{Cluster, S3, eventually};
 
-use super::{VALIDATORS, all_is_shipped, archive_range, every_shard, spec, values};
+use super::{all_is_shipped, archive_range, cell_of, every_shard, spec, values};
 
 /// Together they fill several pages of the cell's backup.
 const BLOCKS: u64 = 10;
@@ -56,11 +54,6 @@ async fn backups_bring_back_the_records_and_the_history_of_a_lost_cluster_and_ce
         cluster.finish()?;
     }
     Ok(())
-}
-
-fn cell_of(cluster: &Cluster) -> Result<authority::Client> {
-    let addresses = VALIDATORS.iter().map(|node| Ok(cluster.kv(node)?.to_string())).collect::<Result<Vec<_>>>()?;
-    Ok(authority::Client::new("", &addresses, &Dialer::default())?.with_timeout(Duration::from_secs(60)))
 }
 
 /// Returns the versions of the balances.

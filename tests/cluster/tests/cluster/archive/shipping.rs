@@ -1,22 +1,19 @@
 //! Compares the archive's history with the writes that were acknowledged.
 
-use std::time::Duration;
-
 use anyhow::Result;
 use thermocline_authority_client::{self as authority, ChangeKind};
-use thermocline_client::{Client, Dialer, KeyRange};
+use thermocline_client::{Client, KeyRange};
 use thermocline_harness::{Cluster, NODES};
 use thermocline_proto::v1;
 
-use super::{TWO_VALIDATORS, VALIDATORS, all_is_shipped, archivers, spec, total};
+use super::{TWO_VALIDATORS, all_is_shipped, archivers, cell_of, spec, total};
 use crate::watch::writers::{History, Writers, crash, reshape, rounds};
 
 #[suite::long]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_is_shipped_once_and_in_order_until_the_spool_overflows() -> Result<()> {
     let cluster = Cluster::start(spec())?;
-    let addresses = VALIDATORS.iter().map(|node| Ok(cluster.kv(node)?.to_string())).collect::<Result<Vec<_>>>()?;
-    let archive = authority::Client::new("", &addresses, &Dialer::default())?.with_timeout(Duration::from_secs(60));
+    let archive = cell_of(&cluster)?;
     let client = cluster.client().await?;
     all_is_shipped(&cluster).await?;
 
