@@ -21,6 +21,12 @@ const ITEMS: u32 = 1_000;
 const BLOCKS: u32 = 30;
 const SCANNED_BLOCKS: u64 = 10;
 const LENGTH: Duration = Duration::from_secs(5);
+const READ_SOURCES: [(&str, &str); 4] = [
+    ("memory", "thermocline_row_cache_hits_total"),
+    ("hot", r#"thermocline_tier_reads_total{tier="hot"}"#),
+    ("warm", r#"thermocline_tier_reads_total{tier="warm"}"#),
+    ("cold", r#"thermocline_tier_reads_total{tier="cold"}"#),
+];
 
 pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let directory = tempfile::tempdir_in(&bench.folder).context("create the cluster's directory")?;
@@ -29,7 +35,7 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the clients' runtime")?;
     let client = runtime.block_on(fleet.client())?;
     runtime.block_on(writes(&fleet, &client, bench.seed, report))?;
-    runtime.block_on(reads(client, bench.seed, report))
+    runtime.block_on(reads(&fleet, client, bench.seed, report))
 }
 
 async fn writes(fleet: &Fleet, client: &Client, seed: u64, report: &mut Report) -> Result<()> {
@@ -66,19 +72,32 @@ enum Read {
     Blocks,
 }
 
-async fn reads(client: Client, seed: u64, report: &mut Report) -> Result<()> {
+async fn reads(fleet: &Fleet, client: Client, seed: u64, report: &mut Report) -> Result<()> {
     for (name, clients, kind) in [
         ("hot item lookups", 64, Read::Item),
         ("reads of 1,000 state keys", 4, Read::State),
         ("scans of 10 cold blocks", 1, Read::Blocks),
     ] {
         let (client, load) = (client.clone(), ClosedLoop { clients, length: LENGTH, seed, rate: None });
+        let before = reads_by_source(fleet)?;
         let measured = load.run(name, move |random| Box::pin(read(client.clone(), kind, random.random()))).await?;
         ensure!(measured.failed == 0, "{name}: {} requests failed", measured.failed);
         report.single(name, "requests/s", &[measured.per_second], "", |_| true);
         report.single(&format!("{name}: p99"), "ms", &[measured.p99_ms], "", |_| true);
+        // The counters leave out scans.
+        if !matches!(kind, Read::Blocks) {
+            let reads: Vec<f64> = reads_by_source(fleet)?.iter().zip(before).map(|(now, then)| now - then).collect();
+            for ((source, _), count) in READ_SOURCES.iter().zip(&reads) {
+                let percent = 100.0 * count / reads.iter().sum::<f64>();
+                report.single(&format!("{name}: reads from {source}"), "%", &[percent], "", |_| true);
+            }
+        }
     }
     Ok(())
+}
+
+fn reads_by_source(fleet: &Fleet) -> Result<Vec<f64>> {
+    READ_SOURCES.iter().map(|(_, series)| fleet.total(series)).collect()
 }
 
 async fn read(client: Client, kind: Read, draw: u64) -> Result<()> {
