@@ -46,6 +46,11 @@ impl Coordinator {
         if !self.seem_to_span_shards(&program.keys) {
             match self.dispatcher.call(call).await {
                 Err(Failure::SpansShards(_)) => {}
+                // A leader checks all keys against the quotas. A coordinator submits the changes, which may add to none of them.
+                Err(Failure::Refused(error) | Failure::Unknown(error))
+                    if error.kind() == ErrorKind::OverQuota
+                        && isolation == Isolation::Atomic
+                        && program.keys.len() > 1 => {}
                 result => return Ok(Some(result?)),
             }
         }
