@@ -19,6 +19,13 @@ pub(crate) fn positive_byte_size(generator: &mut SchemaGenerator) -> Schema {
     with_rule(byte_size(generator), &Rule::new("type(self) != int || self > 0").message("must be greater than 0"))
 }
 
+/// Schema of a positive size in a list. The API server refuses a CEL rule there, because its estimated cost exceeds the budget.
+pub(crate) fn listed_byte_size(generator: &mut SchemaGenerator) -> Schema {
+    let mut schema = byte_size(generator);
+    schema.insert("minimum".to_owned(), json!(1));
+    schema
+}
+
 /// Schema of bytes a second, at least `1Ki`. With its rule, for types whose fields cannot carry one.
 pub(crate) fn byte_rate(generator: &mut SchemaGenerator) -> Schema {
     with_rule(byte_size(generator), &at_least("1Ki"))

@@ -164,11 +164,9 @@ spec:
                       type: string
                     maxSize:
                       description: Soft quota on the rule's `usedBytes`.
+                      minimum: 1.0
                       pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                       x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: must be greater than 0
-                        rule: type(self) != int || self > 0
                     name:
                       description: Name of the rule in errors and metrics, as a DNS label.
                       pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::MigrationPolicy;
 use crate::extended;
 use crate::quantity::ByteSize;
-use crate::schema::{positive_byte_size, tier_name};
+use crate::schema::{listed_byte_size, tier_name};
 use crate::v1alpha1::{FieldError, optional};
 
 /// Further fields of a MigrationPolicy's `spec`.
@@ -53,7 +53,7 @@ pub struct PrefixRule {
     pub slowest_tier: Option<String>,
     /// Soft quota on the rule's `usedBytes`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
-    #[schemars(schema_with = "positive_byte_size")]
+    #[schemars(schema_with = "listed_byte_size")]
     pub max_size: Option<String>,
 }
 

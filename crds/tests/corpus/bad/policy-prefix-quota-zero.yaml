@@ -1,4 +1,4 @@
-# expect: must be greater than 0
+# expect: spec.prefixes[0].maxSize
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata: {name: by-heat}
