@@ -280,7 +280,7 @@ bench-edge: bootstrap ### Latency of a hot-key load from 100 ms away, with and w
 	@$(OPTIMIZED)
 	@python3 -m venv $(TARGET)/redis-py
 	@$(TARGET)/redis-py/bin/pip install --quiet --disable-pip-version-check -c tests/redis-clients/requirements.txt redis
-	@PATH="$(abspath $(TARGET))/redis-py/bin:$$PATH" THERMOCLINE_PROGRAMS=$(abspath $(TARGET))/release \
+	@PATH="$(abspath $(TARGET))/redis-py/bin:$$PATH" THERMOCLINE_PROGRAMS=$${THERMOCLINE_PROGRAMS:-$(abspath $(TARGET))/release} \
 		scripts/test --suite manual --no-capture --test cluster edge::latency
 
 bench-micro: bootstrap ### The engine's microbenchmarks, with an HTML report in target/criterion (ARGS=batch)
