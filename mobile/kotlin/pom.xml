@@ -52,7 +52,7 @@
             <id>compile</id>
             <goals><goal>compile</goal></goals>
             <configuration>
-              <sourceDirs><dir>extensions</dir><dir>target/generated</dir></sourceDirs>
+              <sourceDirs><dir>target/generated</dir></sourceDirs>
             </configuration>
           </execution>
           <execution>
