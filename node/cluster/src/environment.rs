@@ -107,6 +107,7 @@ impl Node for LocalNode {
             environment::Feature::Operations => Feature::Operations,
             environment::Feature::RequestCore => Feature::RequestCore,
             environment::Feature::RedisProgramsV2 => Feature::RedisProgramsV2,
+            environment::Feature::RedisProgramsV3 => Feature::RedisProgramsV3,
             environment::Feature::NodeSessions => Feature::NodeSessions,
         };
         self.cluster.book.require(feature).map_err(|error| ErrorKind::Precondition.error(error.to_string()))?;

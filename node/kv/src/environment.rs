@@ -72,6 +72,7 @@ pub enum Feature {
     Operations,
     RequestCore,
     RedisProgramsV2,
+    RedisProgramsV3,
     NodeSessions,
 }
 

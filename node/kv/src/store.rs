@@ -290,6 +290,11 @@ impl Store {
         V2_FEATURES.into_iter().all(|feature| self.dispatcher.has_feature(feature))
     }
 
+    /// Whether every node can run Redis programs of version 3.
+    pub fn runs_v3_programs(&self) -> bool {
+        self.runs_v2_programs() && self.dispatcher.has_feature(Feature::RedisProgramsV3)
+    }
+
     /// Waits for [`runs_v2_programs`](Self::runs_v2_programs) as long as a new cluster needs.
     pub async fn require_v2_programs(&self) -> Result<()> {
         for feature in V2_FEATURES {

@@ -144,6 +144,12 @@ pub trait Storage: Send + Sync {
         false
     }
 
+    /// Whether all nodes run version 3 programs. Once true, it stays true.
+    #[doc(hidden)]
+    fn runs_v3_programs(&self) -> bool {
+        false
+    }
+
     /// Waits a while for [`runs_v2_programs`](Self::runs_v2_programs), and fails if it stays false.
     #[doc(hidden)]
     fn require_v2_programs(&self) -> Pending<'_, ()> {

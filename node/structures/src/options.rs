@@ -21,6 +21,8 @@ pub struct Options {
     pub grants: Option<Vec<Grant>>,
     /// The answers to the questions of earlier runs.
     pub answers: Vec<Answer>,
+    /// The program has version 3, which every node must support. It is encoded as the program's version.
+    pub is_v3: bool,
 }
 
 /// Access to the names with a prefix, in every database.
@@ -77,7 +79,7 @@ impl Options {
         });
     }
 
-    pub(crate) fn decode(input: &mut Bytes) -> Option<Self> {
+    pub(crate) fn decode(input: &mut Bytes, is_v3: bool) -> Option<Self> {
         let grant = |input: &mut Bytes| Some(Grant { prefix: take_bytes(input)?, writes: take_flag(input)? });
         Some(Self {
             database: take_database(input)?,
@@ -88,6 +90,7 @@ impl Options {
             answers: take_list(input, |input| {
                 Some(Answer { database: take_database(input)?, words: take_words(input)?, reply: take_words(input)? })
             })?,
+            is_v3,
         })
     }
 }

@@ -10,6 +10,7 @@ use crate::{Command, DeadlineRules, Options, Protocol, Reply, keys, lookup};
 // A version covers the encoding and the behaviour of every command, since replicas must compute the same changes.
 const VERSION_1: u8 = 1;
 const VERSION_2: u8 = 2;
+const VERSION_3: u8 = 3;
 /// The offset of the flag for [`is_dynamic`]: after version, protocol and seed.
 const DYNAMIC_AT: usize = 10;
 
@@ -49,10 +50,11 @@ impl Program {
         Self::with_version(VERSION_1, protocol, seed, bytes)
     }
 
-    /// An empty version 2 program, with room for this many bytes of commands.
+    /// An empty program of version 2 or 3, with room for this many bytes of commands.
     #[doc(hidden)]
     pub fn with_options(protocol: Protocol, seed: u64, bytes: usize, options: &Options) -> Self {
-        let mut program = Self::with_version(VERSION_2, protocol, seed, bytes);
+        let version = if options.is_v3 { VERSION_3 } else { VERSION_2 };
+        let mut program = Self::with_version(version, protocol, seed, bytes);
         program.database = Some(options.database);
         program.code.push(false.into());
         options.encode(&mut program.code);
@@ -200,7 +202,7 @@ pub fn is_dynamic(code: &[u8]) -> bool {
 }
 
 pub(crate) fn is_v2(code: &[u8]) -> bool {
-    code.first() == Some(&VERSION_2)
+    matches!(code.first(), Some(&(VERSION_2 | VERSION_3)))
 }
 
 /// Version 2 code that runs under `rules`.
@@ -268,8 +270,9 @@ impl Context {
         let common = Self { protocol, seed: input.try_get_u64().ok()?, ..Self::default() };
         match version {
             VERSION_1 => Some(common),
-            VERSION_2 => {
-                Some(Self { is_v2: true, is_dynamic: take_flag(input)?, options: Options::decode(input)?, ..common })
+            VERSION_2 | VERSION_3 => {
+                let is_dynamic = take_flag(input)?;
+                Some(Self { is_v2: true, is_dynamic, options: Options::decode(input, version == VERSION_3)?, ..common })
             }
             _ => None,
         }

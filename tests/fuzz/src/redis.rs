@@ -16,7 +16,7 @@ impl Database {
     /// Runs one command, and checks that it has one reply and writes only if it may.
     fn call(&mut self, words: &[Bytes]) -> Bytes {
         self.programs += 1;
-        let options = Options { events: u16::MAX, ..Options::default() };
+        let options = Options { is_v3: true, events: u16::MAX, ..Options::default() };
         let mut program = Program::with_options(Protocol::Resp3, self.programs, 0, &options);
         program.push(words);
         let Ok(effects) = run(&program.encode(), NOW_MS + self.programs, &mut self.memory);

@@ -33,6 +33,8 @@ pub enum Feature {
     NodeSessions,
     /// Nodes write their Raft logs to segment files, which older builds cannot read.
     LogSegments,
+    /// Redis programs of version 3, and the records that they store.
+    RedisProgramsV3,
 }
 
 impl Feature {
@@ -49,6 +51,7 @@ impl Feature {
         Self::Cuts,
         Self::NodeSessions,
         Self::LogSegments,
+        Self::RedisProgramsV3,
     ];
 
     /// The feature's name on the wire, on disk and in metrics.
@@ -66,6 +69,7 @@ impl Feature {
             Self::Cuts => "cuts",
             Self::NodeSessions => "node-sessions",
             Self::LogSegments => "log-segments",
+            Self::RedisProgramsV3 => "redis-programs-v3",
         }
     }
 }

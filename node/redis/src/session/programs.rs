@@ -149,6 +149,7 @@ impl Session {
             events: self.frontend.events(),
             grants: self.gate.as_ref().filter(|_| calls.iter().any(is_dynamic)).map(|gate| gate.grants()),
             answers: Vec::new(),
+            is_v3: self.frontend.storage.runs_v3_programs(),
         }
     }
 

@@ -123,6 +123,10 @@ impl Storage for Fake {
         self.0.lock().is_upgraded
     }
 
+    fn runs_v3_programs(&self) -> bool {
+        self.runs_v2_programs()
+    }
+
     fn require_v2_programs(&self) -> Pending<'_, ()> {
         Box::pin(async {
             self.runs_v2_programs().then_some(()).ok_or_else(|| Failure::Unavailable("upgrading".to_owned()))

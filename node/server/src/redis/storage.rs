@@ -147,6 +147,10 @@ impl Storage for ClusterStorage {
         self.store.runs_v2_programs()
     }
 
+    fn runs_v3_programs(&self) -> bool {
+        self.store.runs_v3_programs()
+    }
+
     fn require_v2_programs(&self) -> Pending<'_, ()> {
         Box::pin(self.store.require_v2_programs().map_err(|error| Failure::Unavailable(error.to_string())))
     }

@@ -25,7 +25,7 @@ fn program(seed: u64, script: &str) -> Program {
     program
 }
 
-/// Records in memory and a session. By default it runs version 2 programs in RESP3 at [`NOW_MS`].
+/// Records in memory and a session. By default it runs version 3 programs in RESP3 at [`NOW_MS`].
 #[derive(Clone)]
 pub(crate) struct Database {
     pub(crate) memory: Memory,
@@ -47,7 +47,7 @@ impl Default for Database {
             memory: Memory::default(),
             seed: 0,
             is_v2: true,
-            options: Options::default(),
+            options: Options { is_v3: true, ..Options::default() },
             protocol: Protocol::Resp3,
             now_ms: NOW_MS,
             writes: 0,
