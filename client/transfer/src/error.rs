@@ -136,7 +136,7 @@ impl TransferError {
 pub enum Stop {
     #[error(transparent)]
     Line(#[from] LineError),
-    #[error("{} (at byte {offset})", chain(source))]
+    #[error("{} (at byte {offset}){}", chain(source), alternative(source))]
     Rdb { offset: u64, source: rdb::Error },
     #[error(transparent)]
     Redis(#[from] Failure),
@@ -156,6 +156,17 @@ pub enum Stop {
     ProgressFile(Box<TransferError>),
     #[error("interrupted")]
     Interrupted,
+}
+
+/// Another way to import data whose RDB file cannot be read.
+const fn alternative(error: &rdb::Error) -> &'static str {
+    match error {
+        rdb::Error::UnknownType(_) | rdb::Error::PreRelease(_) => {
+            "; --from, without --follow, copies a running server whatever its RDB format"
+        }
+        rdb::Error::Signature => "; pass --format for a CSV or JSON file",
+        _ => "",
+    }
 }
 
 /// A Redis request that failed.

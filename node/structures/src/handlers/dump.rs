@@ -91,12 +91,13 @@ fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 fn parse(tx: &mut Transaction<'_>, payload: &[u8]) -> Result<Restored> {
     tx.charge(0, payload.len())?;
     let (mut items, mut budget) = (Vec::new(), Ok(()));
-    let parsed = rdb::parse_value(payload, tx.now_ms.unsigned_abs(), &mut |of, Element { name, value, score }| {
-        let bytes = name.len() + value.len();
-        budget = tx.charge(1, bytes).and_then(|()| tx.hold(1, bytes));
-        items.push((name, if of == Type::SortedSet { Score::new(score).encode() } else { value }));
-        if budget.is_ok() { Ok(()) } else { Err(rdb::Error::TooLarge) }
-    });
+    let parsed =
+        rdb::parse_value(payload, tx.now_ms.unsigned_abs(), tx.is_v3(), &mut |of, Element { name, value, score }| {
+            let bytes = name.len() + value.len();
+            budget = tx.charge(1, bytes).and_then(|()| tx.hold(1, bytes));
+            items.push((name, if of == Type::SortedSet { Score::new(score).encode() } else { value }));
+            if budget.is_ok() { Ok(()) } else { Err(rdb::Error::TooLarge) }
+        });
     budget?;
     match parsed {
         Ok(Value::String(value)) => Ok(Restored::String(value)),
@@ -105,6 +106,10 @@ fn parse(tx: &mut Transaction<'_>, payload: &[u8]) -> Result<Restored> {
         Ok(Value::Unsupported(rdb::Unsupported::Oversized)) | Err(rdb::Error::TooLarge) => Err(Error::VALUE_TOO_LARGE),
         Ok(Value::Unsupported(reason)) => Err(format!("ERR cannot restore the key: {reason}").into()),
         Err(rdb::Error::Checksum) => Err(Error::new("ERR DUMP payload version or checksum are wrong")),
+        Err(error @ rdb::Error::NeedsUpgrade(_)) => Err(format!("ERR cannot restore the key: {error}").into()),
+        Err(error @ (rdb::Error::UnknownType(_) | rdb::Error::PreRelease(_))) => {
+            Err(format!("ERR Bad data format: {error}; copy the value with ordinary commands").into())
+        }
         Err(_) => Err(BAD_FORMAT),
     }
 }

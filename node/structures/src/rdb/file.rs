@@ -4,13 +4,17 @@ use std::io::Read;
 
 use bytes::Bytes;
 
+use super::hashes::read_template;
 use super::input::Input;
-use super::value::{ValueReader, skip_module};
-use super::{Error, Result, Sink, Value, check, tag};
+use super::tag::{self, Dialect};
+use super::value::{Context, ValueReader};
+use super::{Dropped, Error, Result, Sink, Value, check, skip};
 
 /// The size of a file's signature and version.
 pub const HEADER_BYTES: usize = 9;
 const FIRST_VERSION_WITH_CHECKSUM: u16 = 5;
+/// The size of the random hexadecimal mark that ends a diskless transfer. `redis-cli --rdb -` passes it on.
+const END_MARK_BYTES: usize = 40;
 
 /// A record that holds a user's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +25,8 @@ pub enum Record {
     Library(Bytes),
     /// The name of a module's type that has data outside of keys, such as index definitions.
     ModuleData(String),
+    /// The server was receiving hash slots from another node, and has incomplete copies of their keys.
+    SlotImport,
 }
 
 /// A key of a file.
@@ -34,16 +40,21 @@ pub struct Key {
     pub expires_at_ms: Option<u64>,
     /// Its value.
     pub value: Value,
+    /// What it lacks.
+    pub dropped: Vec<Dropped>,
 }
 
 /// Whether the first [`HEADER_BYTES`] of a file are those of an RDB file.
 pub fn is_header(header: &[u8]) -> bool {
-    version(header).is_some()
+    parse_header(header).is_some()
 }
 
-fn version(header: &[u8]) -> Option<u16> {
-    let digits = header.strip_prefix(b"REDIS").or_else(|| header.strip_prefix(b"VALKEY"))?;
-    str::from_utf8(digits).ok().filter(|_| header.len() == HEADER_BYTES)?.parse().ok()
+fn parse_header(header: &[u8]) -> Option<(Dialect, u16)> {
+    let (dialect, digits) = match header.strip_prefix(b"REDIS") {
+        Some(digits) => (Dialect::Redis, digits),
+        None => (Dialect::Valkey, header.strip_prefix(b"VALKEY")?),
+    };
+    Some((dialect, str::from_utf8(digits).ok().filter(|_| header.len() == HEADER_BYTES)?.parse().ok()?))
 }
 
 /// Reads a file from start to end. The source should be buffered.
@@ -51,15 +62,15 @@ pub struct FileReader<R> {
     input: Input<R>,
     version: u16,
     database: u64,
-    now_ms: u64,
+    context: Context,
 }
 
 impl<R: Read> FileReader<R> {
     /// Reads the header. Hash fields that have expired by `now_ms` will be left out.
     pub fn new(source: R, now_ms: u64) -> Result<Self> {
         let mut input = Input::new(source, u64::MAX);
-        let version = version(&input.array::<HEADER_BYTES>()?).ok_or(Error::Corrupt("header"))?;
-        Ok(Self { input, version, database: 0, now_ms })
+        let (dialect, version) = parse_header(&input.array::<HEADER_BYTES>()?).ok_or(Error::Signature)?;
+        Ok(Self { input, version, database: 0, context: Context::new(dialect, now_ms) })
     }
 
     /// The number of bytes read.
@@ -69,30 +80,50 @@ impl<R: Read> FileReader<R> {
 
     /// The next record. `None` at the end of the file, if its checksum matches.
     pub fn next_record(&mut self, sink: Sink<'_>) -> Result<Option<Record>> {
-        let (input, mut expires_at_ms) = (&mut self.input, None);
+        let (input, dialect, mut expires_at_ms) = (&mut self.input, self.context.dialect, None);
         loop {
             input.unsupported = None;
             match input.byte()? {
                 tag::DATABASE => self.database = input.number()?,
                 tag::EXPIRY_MS => expires_at_ms = Some(input.time_ms()?.unwrap_or(0)),
                 tag::EXPIRY_SECONDS => expires_at_ms = Some(u64::from(u32::from_le_bytes(input.array()?)) * 1000),
-                tag::IDLE_TIME => input.skip_numbers(1)?,
+                tag::IDLE_TIME | tag::REDIS_ENTERPRISE_IDLE_TIME | tag::REDIS_ENTERPRISE_SLOT => {
+                    input.skip_numbers(1)?
+                }
                 tag::DATABASE_SIZES => input.skip_numbers(2)?,
                 tag::SLOT_SIZES => input.skip_numbers(3)?,
                 tag::FREQUENCY => drop(input.byte()?),
                 tag::PROPERTY => drop((input.string()?, input.string()?)),
-                tag::MODULE_DATA => return Ok(Some(Record::ModuleData(skip_module(input)?))),
+                tag::MODULE_DATA => {
+                    // The first value only says whether the record precedes or follows the keys.
+                    if let (name, 2..) = skip::module(input)? {
+                        return Ok(Some(Record::ModuleData(name)));
+                    }
+                }
+                tag::VALKEY_SLOT_IMPORT if dialect == Dialect::Valkey => {
+                    return skip::slot_import(input).map(|()| Some(Record::SlotImport));
+                }
+                tag::REDIS_KEY_METADATA => {
+                    skip::key_metadata(input)?;
+                    input.dropped.push(Dropped::KeyMetadata);
+                }
+                tag::REDIS_HASH_TEMPLATE if dialect == Dialect::Redis => {
+                    self.context.templates.insert(input.number()?, read_template(input)?);
+                }
+                tag::LIBRARY_PRE_RELEASE => return Err(Error::PreRelease("a function")),
                 tag::LIBRARY => {
                     let source = input.string()?;
                     check(!source.is_empty(), "size of a function library")?;
                     return Ok(Some(Record::Library(source)));
                 }
                 tag::END => return self.finish().map(|()| None),
-                encoding => {
+                encoding if dialect.has_type(encoding) => {
                     let name = input.string()?;
-                    let value = ValueReader::new(input, self.now_ms, sink).read(encoding, self.version)?;
-                    return Ok(Some(Record::Key(Key { database: self.database, name, expires_at_ms, value })));
+                    let value = ValueReader::new(input, &self.context, sink).read(encoding)?;
+                    let (database, dropped) = (self.database, std::mem::take(&mut input.dropped));
+                    return Ok(Some(Record::Key(Key { database, name, expires_at_ms, value, dropped })));
                 }
+                unknown => return Err(Error::UnknownType(unknown)),
             }
         }
     }
@@ -103,6 +134,9 @@ impl<R: Read> FileReader<R> {
         if self.version >= FIRST_VERSION_WITH_CHECKSUM && !accepted.contains(&u64::from_le_bytes(self.input.array()?)) {
             return Err(Error::Checksum);
         }
-        self.input.optional_byte()?.map_or(Ok(()), |_| Err(Error::TrailingData))
+        let rest = std::iter::from_fn(|| self.input.optional_byte().transpose()).take(END_MARK_BYTES + 1);
+        let rest = rest.collect::<Result<Vec<_>>>()?;
+        let is_end_mark = rest.len() == END_MARK_BYTES && rest.iter().all(u8::is_ascii_hexdigit);
+        if rest.is_empty() || is_end_mark { Ok(()) } else { Err(Error::TrailingData) }
     }
 }

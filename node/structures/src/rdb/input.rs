@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read};
 use bytes::Bytes;
 use crc::{Digest, Table};
 
-use super::{CHECKSUM, Error, Result, Unsupported, check};
+use super::{CHECKSUM, Dropped, Error, Result, Unsupported, check};
 
 /// A longer string is skipped. It exceeds the limit of a value, because a string can pack many elements.
 const MAX_STRING_BYTES: u64 = 32 << 20;
@@ -23,11 +23,13 @@ pub(super) struct Input<R> {
     pub offset: u64,
     /// Set if the current value cannot be stored. Reading continues, to find its end.
     pub unsupported: Option<Unsupported>,
+    /// What the current key is read without.
+    pub dropped: Vec<Dropped>,
 }
 
 impl<R: Read> Input<R> {
     pub(super) fn new(source: R, budget: u64) -> Self {
-        Self { source, digest: CHECKSUM.digest(), budget, offset: 0, unsupported: None }
+        Self { source, digest: CHECKSUM.digest(), budget, offset: 0, unsupported: None, dropped: Vec::new() }
     }
 
     /// The checksum of the bytes read so far.

@@ -4,12 +4,15 @@
 //! any format version and fail at the first unknown type, because a type's encoding never changes.
 
 mod file;
+mod hashes;
 mod input;
 mod libraries;
 mod output;
 mod packed;
 mod payload;
+mod skip;
 mod streams;
+mod tag;
 #[cfg(test)]
 mod tests;
 mod value;
@@ -52,8 +55,14 @@ pub enum Value {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsupported {
     /// A module's type, by name.
-    #[error("the module type {0} is not supported")]
+    #[error("the module type {0} is not supported; convert the key to a core type on the source")]
     Module(String),
+    /// An array of Redis 8.8.
+    #[error("arrays are not supported; convert the key to a list or a hash on the source")]
+    Array,
+    /// A payload with metadata that its module does not allow a server to ignore.
+    #[error("it has metadata that needs a module; copy its value with ordinary commands")]
+    KeyMetadata,
     /// A string that does not fit into a record.
     #[error("its name, its value or one of its elements exceeds 8 MiB")]
     Oversized,
@@ -65,9 +74,23 @@ pub enum Unsupported {
     LongName,
 }
 
+/// State of a key that is read without it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Dropped {
+    /// The key metadata of Redis 8.6.
+    #[error("the metadata that a module attached to it")]
+    KeyMetadata,
+    /// The recent idempotency ids of a stream's producers.
+    #[error("the ids by which XADD IDMP detects duplicates")]
+    IdempotencyIds,
+}
+
 /// The reason why reading cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// The signature is missing.
+    #[error("it is not an RDB file, which starts with REDIS or VALKEY and a version")]
+    Signature,
     /// The input ends early.
     #[error("the RDB data is truncated")]
     Truncated,
@@ -78,8 +101,14 @@ pub enum Error {
     #[error("the RDB data is corrupt: its checksum does not match")]
     Checksum,
     /// A type or opcode whose length is unknown, so it cannot be skipped.
-    #[error("the RDB data is corrupt or from an unsupported server version: unknown type {0}")]
+    #[error("the RDB type or opcode {0} is unknown: the data comes from a newer server or a fork, or is corrupt")]
     UnknownType(u8),
+    /// The named record has an encoding that no release of Redis writes.
+    #[error("the RDB data has {0} in the encoding of a release candidate of Redis")]
+    PreRelease(&'static str),
+    /// A payload that a program before version 3 must refuse, because earlier nodes do.
+    #[error("the RDB type {0} needs an upgrade of all nodes")]
+    NeedsUpgrade(u8),
     /// More data follows the checksum.
     #[error("more data follows the RDB data, as in an append-only file; use a file that SAVE wrote")]
     TrailingData,
@@ -94,42 +123,4 @@ pub enum Error {
 /// Fails unless the named structure `is_valid`.
 fn check(is_valid: bool, structure: &'static str) -> Result<()> {
     if is_valid { Ok(()) } else { Err(Error::Corrupt(structure)) }
-}
-
-/// The byte that starts a value or another record of a file.
-mod tag {
-    pub(super) const STRING: u8 = 0;
-    pub(super) const LIST: u8 = 1;
-    pub(super) const SET: u8 = 2;
-    pub(super) const SORTED_SET_TEXT: u8 = 3;
-    pub(super) const HASH: u8 = 4;
-    pub(super) const SORTED_SET: u8 = 5;
-    pub(super) const MODULE: u8 = 7;
-    pub(super) const LIST_ZIPLIST: u8 = 10;
-    pub(super) const SET_INTSET: u8 = 11;
-    pub(super) const SORTED_SET_ZIPLIST: u8 = 12;
-    pub(super) const HASH_ZIPLIST: u8 = 13;
-    pub(super) const LIST_ZIPLISTS: u8 = 14;
-    pub(super) const STREAM_1: u8 = 15;
-    pub(super) const HASH_LISTPACK: u8 = 16;
-    pub(super) const SORTED_SET_LISTPACK: u8 = 17;
-    pub(super) const LIST_LISTPACKS: u8 = 18;
-    pub(super) const STREAM_2: u8 = 19;
-    pub(super) const SET_LISTPACK: u8 = 20;
-    pub(super) const STREAM_3: u8 = 21;
-    pub(super) const VALKEY_HASH_TTLS: u8 = 22;
-    pub(super) const REDIS_HASH_TTLS: u8 = 24;
-    pub(super) const REDIS_HASH_LISTPACK_TTLS: u8 = 25;
-
-    pub(super) const SLOT_SIZES: u8 = 244;
-    pub(super) const LIBRARY: u8 = 245;
-    pub(super) const MODULE_DATA: u8 = 247;
-    pub(super) const IDLE_TIME: u8 = 248;
-    pub(super) const FREQUENCY: u8 = 249;
-    pub(super) const PROPERTY: u8 = 250;
-    pub(super) const DATABASE_SIZES: u8 = 251;
-    pub(super) const EXPIRY_MS: u8 = 252;
-    pub(super) const EXPIRY_SECONDS: u8 = 253;
-    pub(super) const DATABASE: u8 = 254;
-    pub(super) const END: u8 = 255;
 }

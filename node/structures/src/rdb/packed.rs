@@ -1,4 +1,4 @@
-//! Reads the encodings that pack many elements into one string: listpacks, ziplists and intsets.
+//! Reads the encodings that pack many elements into one string: listpacks, ziplists, intsets and zipmaps.
 
 use bytes::{Buf, Bytes};
 
@@ -56,6 +56,26 @@ impl Packed {
         check(size == Some(len) && len > header_bytes && self.rest.ends_with(&[END]), self.name)?;
         Ok(Self { rest: self.rest.slice(header_bytes..len - 1), ..self })
     }
+}
+
+/// The fields of a zipmap, with their values.
+pub(super) fn zipmap(bytes: Bytes) -> Result<impl Iterator<Item = Result<(Bytes, Bytes)>>> {
+    // The first byte is a count that only small maps maintain.
+    check(bytes.len() >= 2 && bytes.ends_with(&[END]), "zipmap")?;
+    let mut rest = bytes.slice(1..bytes.len() - 1);
+    Ok(std::iter::from_fn(move || (!rest.is_empty()).then(|| zipmap_entry(&mut rest).ok_or(Error::Corrupt("zipmap")))))
+}
+
+fn zipmap_entry(rest: &mut Bytes) -> Option<(Bytes, Bytes)> {
+    let length = |rest: &mut Bytes| match rest.try_get_u8().ok()? {
+        len @ 0..0xfe => Some(usize::from(len)),
+        0xfe => rest.try_get_u32_le().ok().map(|len| len as usize),
+        END => None,
+    };
+    let name = take(length(rest)?, rest)?;
+    let (len, padding) = (length(rest)?, rest.try_get_u8().ok()?);
+    let value = take(len, rest)?;
+    take(padding.into(), rest).map(|_| (name, value))
 }
 
 fn listpack_entry(rest: &mut Bytes) -> Option<Bytes> {

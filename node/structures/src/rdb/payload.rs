@@ -7,8 +7,9 @@ use bytes::{BufMut, Bytes};
 use super::input::Input;
 use super::output::{put_count, put_string};
 use super::streams::put_stream;
-use super::value::ValueReader;
-use super::{CHECKSUM, Error, Result, Sink, Value, tag};
+use super::tag::{self, Dialect};
+use super::value::{Context, ValueReader};
+use super::{CHECKSUM, Error, Result, Sink, Unsupported, Value, skip};
 use crate::collection::{Item, Score};
 use crate::portable::Type;
 use crate::stream::Contents;
@@ -16,6 +17,7 @@ use crate::stream::Contents;
 const REDIS_5: u16 = 9;
 const REDIS_7_0: u16 = 10;
 const REDIS_7_2: u16 = 11;
+const FIRST_VALKEY_VERSION: u16 = 80;
 /// Bounds the memory and the time that a compressed payload can take.
 const BUDGET_BYTES: u64 = 64 << 20;
 /// The memory of a library besides its source.
@@ -65,10 +67,37 @@ pub fn dump_libraries(sources: &[Bytes]) -> Bytes {
     seal(body, REDIS_7_0)
 }
 
-pub(crate) fn parse_value(payload: &[u8], now_ms: u64, sink: Sink<'_>) -> Result<Value> {
+/// Without `is_v3`, it refuses what the nodes without version 3 programs refuse, so that all replicas agree.
+pub(crate) fn parse_value(payload: &[u8], now_ms: u64, is_v3: bool, sink: Sink<'_>) -> Result<Value> {
     let (mut input, version) = open(payload).ok_or(Error::Checksum)?;
-    let encoding = input.byte()?;
-    ValueReader::new(&mut input, now_ms, sink).read(encoding, version)
+    let dialect = if version >= FIRST_VALKEY_VERSION { Dialect::Valkey } else { Dialect::Redis };
+    let mut encoding = input.byte()?;
+    if !is_v3 && needs_v3(dialect, encoding) {
+        return Err(Error::NeedsUpgrade(encoding));
+    }
+    if (dialect, encoding) == (Dialect::Redis, tag::REDIS_KEY_METADATA) {
+        if !skip::key_metadata(&mut input)? {
+            return Ok(Value::Unsupported(Unsupported::KeyMetadata));
+        }
+        encoding = input.byte()?;
+    }
+    if !dialect.has_type(encoding) {
+        return Err(Error::UnknownType(encoding));
+    }
+    let context = Context { checks_stream_length: !is_v3, ..Context::new(dialect, now_ms) };
+    ValueReader::new(&mut input, &context, sink).read(encoding)
+}
+
+const fn needs_v3(dialect: Dialect, encoding: u8) -> bool {
+    matches!(
+        (dialect, encoding),
+        (_, tag::HASH_ZIPMAP)
+            | (
+                Dialect::Redis,
+                tag::REDIS_HASH_TTLS_PRE_RELEASE | tag::REDIS_HASH_LISTPACK_TTLS_PRE_RELEASE | tag::REDIS_STREAM_4
+                    ..=tag::REDIS_HASH_TEMPLATE_ARRAY_REF | tag::REDIS_KEY_METADATA
+            )
+    )
 }
 
 /// The sources in a payload of `FUNCTION DUMP`. `None` if it is invalid.

@@ -7,10 +7,11 @@ use std::io::Read;
 
 use bytes::{BufMut, Bytes};
 
+use super::input::Input;
 use super::output::{Listpack, put_count, put_number, put_string};
 use super::packed::Packed;
 use super::value::ValueReader;
-use super::{Error, Result, Unsupported, check, tag};
+use super::{Dropped, Error, Result, Unsupported, check, skip, tag};
 use crate::collection::Item;
 use crate::portable::{Element, Type};
 use crate::stream::{Consumer, Contents, Group, Pending, entry_item};
@@ -60,8 +61,8 @@ impl<R: Read> ValueReader<'_, R> {
                 self.node(u128::from_be_bytes(base), node, &mut extent)?;
             }
         }
-        let length = self.input.number()?;
-        let mut contents = Contents { last_id: self.id()?, entries_added: length, ..Contents::default() };
+        let stored_length = self.input.number()?;
+        let mut contents = Contents { last_id: self.id()?, entries_added: extent.length, ..Contents::default() };
         if encoding != tag::STREAM_1 {
             let _first_id = self.id()?;
             (contents.max_deleted_id, contents.entries_added) = (self.id()?, self.input.number()?);
@@ -75,12 +76,16 @@ impl<R: Read> ValueReader<'_, R> {
             let (consumers, pending) = self.deliveries(encoding)?;
             contents.groups.push(Group { name, last_id, entries_read, consumers, pending });
         }
+        if encoding >= tag::REDIS_STREAM_4 && skip::idempotency_state(self.input)? {
+            self.input.dropped.push(Dropped::IdempotencyIds);
+        }
         if self.input.unsupported.is_some() {
             return Ok(());
         }
-        check(length == extent.length && contents.entries_added.cast_signed() >= 0, "stream length")?;
+        check(stored_length == extent.length || !self.context.checks_stream_length, "stream length")?;
+        check(contents.entries_added.cast_signed() >= 0, "stream length")?;
         check(extent.last_id <= contents.last_id, "last stream id")?;
-        contents.state_items(length, extent.first_id).into_iter().try_for_each(|item| self.item(item))
+        contents.state_items(extent.length, extent.first_id).into_iter().try_for_each(|item| self.item(item))
     }
 
     fn node(&mut self, base: u128, mut node: Packed, extent: &mut Extent) -> Result<()> {
@@ -118,6 +123,8 @@ impl<R: Read> ValueReader<'_, R> {
     }
 
     /// Reads a group's pending entries, and then its consumers, each with the ids that it owns.
+    ///
+    /// The ids that `XNACK` has released come last. They go to a consumer with the empty name, from which any other can claim them.
     fn deliveries(&mut self, encoding: u8) -> Result<(Vec<Consumer>, Vec<Pending>)> {
         let (mut unowned, mut consumers, mut pending) = (BTreeMap::new(), Vec::new(), Vec::new());
         for _ in 0..self.input.number()? {
@@ -126,16 +133,23 @@ impl<R: Read> ValueReader<'_, R> {
             let delivery = (self.input.time_ms()?.unwrap_or(0), self.input.number()?);
             check(unowned.insert(id, delivery).is_none(), "pending entry")?;
         }
+        let mut assign = |input: &mut Input<R>, consumer: &Bytes| {
+            (0..input.number()?).try_for_each(|_| {
+                input.reserve(consumer.len() as u64)?;
+                let id = u128::from_be_bytes(input.array()?);
+                let (delivered_ms, deliveries) = unowned.remove(&id).ok_or(Error::Corrupt("pending entry"))?;
+                pending.push(Pending { id, consumer: consumer.clone(), delivered_ms, deliveries });
+                Ok::<_, Error>(())
+            })
+        };
         for _ in 0..self.input.number()? {
             let (name, seen_ms) = (self.name()?, self.input.time_ms()?.unwrap_or(0));
-            let active_ms = if encoding == tag::STREAM_3 { self.input.time_ms()? } else { Some(seen_ms) };
-            for _ in 0..self.input.number()? {
-                self.input.reserve(name.len() as u64)?;
-                let id = u128::from_be_bytes(self.input.array()?);
-                let (delivered_ms, deliveries) = unowned.remove(&id).ok_or(Error::Corrupt("pending entry"))?;
-                pending.push(Pending { id, consumer: name.clone(), delivered_ms, deliveries });
-            }
+            let active_ms = if encoding >= tag::STREAM_3 { self.input.time_ms()? } else { Some(seen_ms) };
+            assign(self.input, &name)?;
             consumers.push(Consumer { name, seen_ms, active_ms });
+        }
+        if encoding >= tag::REDIS_STREAM_5 {
+            assign(self.input, &Bytes::new())?;
         }
         check(unowned.is_empty(), "pending entry")?;
         pending.sort_by_key(|entry| entry.id);

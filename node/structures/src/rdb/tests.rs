@@ -1,4 +1,7 @@
 //! The files in `tests/fuzz/seeds/rdb` were saved by the servers that they are named after, and hold the same keys.
+//! That of Redis 8.8 holds only the types that are new in it.
+
+mod dialects;
 
 use std::collections::BTreeMap;
 
@@ -156,7 +159,10 @@ fn reading_continues_after_a_module_value_and_an_oversized_string() {
     records.extend(vec![0; 500_000]);
     records.extend(b"\x00\x01s\x01v");
     let found: Vec<_> = keys(&file(&records), 0).values().map(summary).collect();
-    assert_eq!(found, ["the module type ReJSON-RL is not supported", &Unsupported::Oversized.to_string(), "v"]);
+    assert_eq!(
+        found,
+        [Unsupported::Module("ReJSON-RL".to_owned()).to_string(), Unsupported::Oversized.to_string(), "v".to_owned()]
+    );
 }
 
 #[test]
@@ -230,7 +236,7 @@ fn an_invalid_payload_leaves_the_key_unchanged() {
         (seal(b"\x02\x00".to_vec(), 9), "Bad data format"),
         (seal(b"\x03\x01\x01a\xfd".to_vec(), 9), "Bad data format"),
         (seal(b"\x01\x81\xff\xff\xff\xff\xff\xff\xff\xff".to_vec(), 9), "Bad data format"),
-        (seal(expiring.clone(), 12), "Bad data format"),
+        (seal(expiring[..5].to_vec(), 80), "Bad data format"),
         (seal(expiring, 80), "hash fields with a TTL are not supported"),
     ] {
         assert_eq!(restore(&mut database, "h 0 REPLACE", &payload), format!("-ERR {error}"));

@@ -1,48 +1,64 @@
 //! Reads a value in any of its encodings.
 
+use std::collections::BTreeMap;
 use std::io::Read;
 
 use bytes::Bytes;
 
 use super::input::Input;
 use super::packed::Packed;
-use super::{Error, Result, Sink, Unsupported, Value, check, tag};
+use super::tag::{self, Dialect};
+use super::{Error, Result, Sink, Unsupported, Value, check, skip};
 use crate::limits::MAX_VALUE_BYTES;
 use crate::portable::{Element, Type};
 
-/// Valkey's format versions start here. Its type codes above 21 differ from those of Redis.
-const FIRST_VALKEY_VERSION: u16 = 80;
 /// Leaves room for the encoding of an element record.
 const MAX_ELEMENT_BYTES: usize = MAX_VALUE_BYTES - 16;
 const PLAIN_NODE: u64 = 1;
 const PACKED_NODE: u64 = 2;
 
-type Packing = fn(Bytes) -> Result<Packed>;
+type Packing<T = Packed> = fn(Bytes) -> Result<T>;
+
+/// What reading a value depends on besides its bytes.
+pub(super) struct Context {
+    pub dialect: Dialect,
+    /// Hash fields that have expired by this time are left out.
+    pub now_ms: u64,
+    /// Whether a stream's stored length must match its entries. A bug of old servers left wrong ones, which all servers load.
+    pub checks_stream_length: bool,
+    /// The field names of each hash template, by id.
+    pub templates: BTreeMap<u64, Vec<Bytes>>,
+}
+
+impl Context {
+    pub(super) const fn new(dialect: Dialect, now_ms: u64) -> Self {
+        Self { dialect, now_ms, checks_stream_length: false, templates: BTreeMap::new() }
+    }
+}
 
 pub(super) struct ValueReader<'a, R> {
     pub input: &'a mut Input<R>,
+    pub context: &'a Context,
     sink: Sink<'a>,
-    /// Hash fields that have expired by this time are left out.
-    now_ms: u64,
-    field_ttls: u64,
+    pub field_ttls: u64,
 }
 
 impl<'a, R: Read> ValueReader<'a, R> {
-    pub(super) fn new(input: &'a mut Input<R>, now_ms: u64, sink: Sink<'a>) -> Self {
-        Self { input, sink, now_ms, field_ttls: 0 }
+    pub(super) fn new(input: &'a mut Input<R>, context: &'a Context, sink: Sink<'a>) -> Self {
+        Self { input, context, sink, field_ttls: 0 }
     }
 
-    pub(super) fn read(mut self, encoding: u8, version: u16) -> Result<Value> {
+    /// The dialect must [have](Dialect::has_type) the `encoding`.
+    pub(super) fn read(mut self, encoding: u8) -> Result<Value> {
         let value = match encoding {
             tag::STRING => match self.input.string()? {
                 string if string.len() > MAX_VALUE_BYTES => Value::Unsupported(Unsupported::Oversized),
                 string => Value::String(string),
             },
-            tag::MODULE => Value::Unsupported(Unsupported::Module(skip_module(self.input)?)),
-            _ => {
-                let of = self.collection(encoding, version >= FIRST_VALKEY_VERSION)?;
-                Value::Collection { of, field_ttls: self.field_ttls }
-            }
+            tag::MODULE_PRE_RELEASE => return Err(Error::PreRelease("a module's value")),
+            tag::MODULE => Value::Unsupported(Unsupported::Module(skip::module(self.input)?.0)),
+            tag::REDIS_ARRAY => skip::array(self.input).map(|()| Value::Unsupported(Unsupported::Array))?,
+            _ => Value::Collection { of: self.collection(encoding)?, field_ttls: self.field_ttls },
         };
         Ok(self.input.unsupported.take().map_or(value, Value::Unsupported))
     }
@@ -55,12 +71,12 @@ impl<'a, R: Read> ValueReader<'a, R> {
     }
 
     /// Reads a packed string. `None` if the value is being skipped.
-    pub(super) fn unpack(&mut self, packing: Packing) -> Result<Option<Packed>> {
+    pub(super) fn unpack<T>(&mut self, packing: Packing<T>) -> Result<Option<T>> {
         let bytes = self.input.string()?;
         self.input.unsupported.is_none().then(|| packing(bytes)).transpose()
     }
 
-    fn collection(&mut self, encoding: u8, is_valkey: bool) -> Result<Type> {
+    fn collection(&mut self, encoding: u8) -> Result<Type> {
         match encoding {
             tag::LIST => self.counted(Type::List, Self::member),
             tag::LIST_ZIPLIST => self.packed(Type::List, Packed::ziplist),
@@ -77,16 +93,10 @@ impl<'a, R: Read> ValueReader<'a, R> {
             tag::SORTED_SET_TEXT => self.sorted_set(text_score),
             tag::SORTED_SET_ZIPLIST => self.packed(Type::SortedSet, Packed::ziplist),
             tag::SORTED_SET_LISTPACK => self.packed(Type::SortedSet, Packed::listpack),
-            tag::HASH => self.hash(|input| Ok((input.string()?, input.string()?, None))),
-            tag::HASH_ZIPLIST => self.packed(Type::Hash, Packed::ziplist),
-            tag::HASH_LISTPACK => self.packed(Type::Hash, Packed::listpack),
-            tag::VALKEY_HASH_TTLS if is_valkey => {
-                self.hash(|input| Ok((input.string()?, input.string()?, input.time_ms()?)))
+            tag::STREAM_1 | tag::STREAM_2 | tag::STREAM_3 | tag::REDIS_STREAM_4 | tag::REDIS_STREAM_5 => {
+                self.stream(encoding).map(|()| Type::Stream)
             }
-            tag::REDIS_HASH_TTLS if !is_valkey => self.hash_with_ttls(),
-            tag::REDIS_HASH_LISTPACK_TTLS if !is_valkey => self.packed_hash_with_ttls(),
-            tag::STREAM_1 | tag::STREAM_2 | tag::STREAM_3 => self.stream(encoding).map(|()| Type::Stream),
-            unknown => Err(Error::UnknownType(unknown)),
+            _ => self.hash(encoding).map(|()| Type::Hash),
         }
     }
 
@@ -96,7 +106,7 @@ impl<'a, R: Read> ValueReader<'a, R> {
         Ok(of)
     }
 
-    fn packed(&mut self, of: Type, packing: Packing) -> Result<Type> {
+    pub(super) fn packed(&mut self, of: Type, packing: Packing) -> Result<Type> {
         let Some(mut packed) = self.unpack(packing)? else { return Ok(of) };
         while packed.more() {
             let name = packed.string()?;
@@ -125,39 +135,6 @@ impl<'a, R: Read> ValueReader<'a, R> {
         check(!score.is_nan(), "score")?;
         self.emit(Type::SortedSet, Element { name, score, ..Element::default() })
     }
-
-    fn hash(&mut self, field: impl Fn(&mut Input<R>) -> Result<(Bytes, Bytes, Option<u64>)>) -> Result<Type> {
-        self.counted(Type::Hash, |this, _| {
-            let (name, value, expires_at_ms) = field(this.input)?;
-            this.field(name, value, expires_at_ms)
-        })
-    }
-
-    fn hash_with_ttls(&mut self) -> Result<Type> {
-        let earliest_ms = self.input.time_ms()?.unwrap_or(0);
-        self.hash(|input| {
-            let expires_at_ms = input.number()?.checked_sub(1).map(|after_ms| earliest_ms.saturating_add(after_ms));
-            Ok((input.string()?, input.string()?, expires_at_ms))
-        })
-    }
-
-    fn packed_hash_with_ttls(&mut self) -> Result<Type> {
-        let _earliest_ms = self.input.time_ms()?;
-        if let Some(mut packed) = self.unpack(Packed::listpack)? {
-            while packed.more() {
-                self.field(packed.string()?, packed.string()?, Some(packed.integer()?).filter(|at_ms| *at_ms != 0))?;
-            }
-        }
-        Ok(Type::Hash)
-    }
-
-    fn field(&mut self, name: Bytes, value: Bytes, expires_at_ms: Option<u64>) -> Result<()> {
-        if expires_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) {
-            return Ok(());
-        }
-        self.field_ttls += u64::from(expires_at_ms.is_some());
-        self.emit(Type::Hash, Element { name, value, score: 0.0 })
-    }
 }
 
 fn text_score(input: &mut Input<impl Read>) -> Result<f64> {
@@ -171,25 +148,4 @@ fn text_score(input: &mut Input<impl Read>) -> Result<f64> {
 
 fn parse_score(text: &[u8]) -> Result<f64> {
     str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(Error::Corrupt("score"))
-}
-
-/// Skips a module's data, a sequence of tagged integers, floats and strings. Returns the name of its type.
-pub(super) fn skip_module(input: &mut Input<impl Read>) -> Result<String> {
-    let id = input.number()?;
-    loop {
-        match input.number()? {
-            0 => return Ok(module_name(id)),
-            1 | 2 => input.skip_numbers(1)?,
-            3 => drop(input.bytes(4)?),
-            4 => drop(input.bytes(8)?),
-            5 => drop(input.string()?),
-            _ => return Err(Error::Corrupt("module data")),
-        }
-    }
-}
-
-/// An id has nine characters of 6 bits, and a version of 10 bits.
-fn module_name(id: u64) -> String {
-    let alphabet = || ('A'..='Z').chain('a'..='z').chain('0'..='9').chain(['-', '_']);
-    (0..9).rev().filter_map(|place| alphabet().nth((id >> (10 + 6 * place)) as usize % 64)).collect()
 }

@@ -84,6 +84,10 @@ impl<'a> Transaction<'a> {
         self.context.is_v2
     }
 
+    pub(crate) fn is_v3(&self) -> bool {
+        self.context.options.is_v3
+    }
+
     /// The protocol of the client or script that gets the current reply.
     pub(crate) fn protocol(&self) -> Protocol {
         self.script_protocol.unwrap_or(self.context.protocol)

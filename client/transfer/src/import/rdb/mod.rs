@@ -30,6 +30,9 @@ use crate::{
     spool::{Spool, value_type},
 };
 
+const SLOT_IMPORT: &str = "the server was receiving hash slots from another node, so their keys may be stale; \
+    import that node afterwards, or save again after the migration";
+
 /// Reads the file up to its checksum, and writes nothing.
 pub fn verify_rdb(import: &Import, input: Input) -> Result<(), TransferError> {
     let corrupt = |cause| TransferError::Corrupt { cause: Box::new(cause) };
@@ -107,6 +110,7 @@ impl Source for RdbSource<'_> {
                 Some(Record::ModuleData(name)) => {
                     self.import.tally.skip(format_args!("the global data of {name}"), "modules are not supported");
                 }
+                Some(Record::SlotImport) => self.import.tally.alter(SLOT_IMPORT),
                 None => return Ok(None),
             }
         }
@@ -126,6 +130,9 @@ impl RdbSource<'_> {
             let name = Bytes::from(prefixed_name(&self.import.prefix, &key.name)?);
             Ok((keys::stored(database, &name), name))
         });
+        let report_dropped = || {
+            key.dropped.iter().for_each(|dropped| tally.alter(format_args!("{} loses {dropped}", label())));
+        };
         let expires_at_ms = key.expires_at_ms.unwrap_or(0);
         let record =
             |key, of: ValueType| TypedRecord { key, r#type: of.into(), expires_at_ms, ..TypedRecord::default() };
@@ -136,9 +143,11 @@ impl RdbSource<'_> {
             // All fields of a hash have expired.
             (_, Value::Collection { .. }, None) => self.expired += 1,
             (Ok((stored, name)), Value::String(value), _) => {
+                report_dropped();
                 return Ok(Some((name, Content::Small(TypedRecord { value, ..record(stored, ValueType::String) }))));
             }
             (Ok((stored, name)), Value::Collection { of, field_ttls }, Some(elements)) => {
+                report_dropped();
                 if field_ttls > 0 {
                     tally.drop_field_ttls(&label(), field_ttls);
                 }
