@@ -76,7 +76,7 @@ pub enum Command {
     Scan(ScanArguments),
     /// Import records from a CSV, JSON Lines, JSON array or RDB file, which may be compressed, or from a Redis server
     Import(ImportArguments),
-    /// Export records to a JSONL or CSV file
+    /// Export records to a JSONL, CSV or RDB file
     Export(ExportArguments),
     /// Show the hottest keys and ranges
     Heat(HeatArguments),
@@ -281,7 +281,7 @@ pub struct ExportArguments {
     /// Which keys
     #[command(flatten)]
     pub range: RangeArguments,
-    /// File format [default: csv if the file name ends in .csv, otherwise jsonl]
+    /// File format [default: csv or rdb if the file name ends in .csv or .rdb, otherwise jsonl]
     #[arg(long, value_enum)]
     pub format: Option<FileFormat>,
     /// Encode the CSV columns as base64, for binary data

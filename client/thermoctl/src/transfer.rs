@@ -1,5 +1,7 @@
 //! The types of import and export in the public API, as adapters of the internal library's.
 
+use std::path::Path;
+
 use thermocline_transfer::{self as library, ErrorKind};
 
 use crate::ExitCode;
@@ -12,13 +14,26 @@ pub enum FileFormat {
     Jsonl,
     /// RFC 4180 CSV with the header `key,value` (or `keyBase64`, `valueBase64`).
     Csv,
+    /// The snapshot format of Redis and Valkey.
+    Rdb,
 }
 
-impl From<FileFormat> for library::FileFormat {
-    fn from(format: FileFormat) -> Self {
-        match format {
-            FileFormat::Jsonl => Self::Jsonl,
-            FileFormat::Csv => Self::Csv,
+impl FileFormat {
+    /// The format that a file's extension names.
+    pub(crate) fn named_by(path: &Path) -> Option<Self> {
+        match library::FileFormat::named_by(path) {
+            Some(library::FileFormat::Jsonl) => Some(Self::Jsonl),
+            Some(library::FileFormat::Csv) => Some(Self::Csv),
+            None => path.extension()?.eq_ignore_ascii_case("rdb").then_some(Self::Rdb),
+        }
+    }
+
+    /// `None` for RDB.
+    pub(crate) const fn text(self) -> Option<library::FileFormat> {
+        match self {
+            Self::Jsonl => Some(library::FileFormat::Jsonl),
+            Self::Csv => Some(library::FileFormat::Csv),
+            Self::Rdb => None,
         }
     }
 }

@@ -53,6 +53,12 @@ impl Spool {
         Ok(TypedRecord { elements, ..parts.next })
     }
 
+    /// The elements, in order.
+    pub(crate) fn into_elements(self) -> io::Result<impl Iterator<Item = io::Result<CollectionElement>>> {
+        let mut parts = self.into_parts(usize::MAX, 0)?;
+        Ok((0..parts.next.length).map(move |_| parts.read_element().map_err(explained)))
+    }
+
     /// Adds the next elements.
     pub fn append(&mut self, elements: &[CollectionElement]) -> io::Result<()> {
         for element in elements {

@@ -5,7 +5,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
-use clap::{ArgMatches, Args, FromArgMatches, parser::ValueSource};
+use clap::{ArgMatches, Args, FromArgMatches, ValueEnum, parser::ValueSource};
 use thermocline_transfer::TextEncoding;
 
 use super::RangeArguments;
@@ -129,6 +129,19 @@ pub struct ExportOptions {
     /// directory
     #[arg(long, conflicts_with = "resume")]
     pub consistent: bool,
+    /// Write an RDB file for this server or a later one. A pipe then needs no temporary copy [default: the oldest that can
+    /// load the data]
+    #[arg(long, value_enum, value_name = "SERVER")]
+    pub rdb_for: Option<RdbServer>,
+}
+
+/// The servers whose RDB version holds all types of data.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum RdbServer {
+    #[value(name = "redis-7.4")]
+    Redis,
+    #[value(name = "valkey-9")]
+    Valkey,
 }
 
 /// `heat`

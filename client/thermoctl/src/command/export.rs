@@ -6,17 +6,21 @@ use serde::Serialize;
 use thermocline_backup::{Cluster, Monitor};
 use thermocline_client::Client;
 use thermocline_transfer::{
-    Counts, FileFormat, Tally,
-    export::{CutSource, Export},
+    Counts, Tally,
+    export::{CutSource, Export, ExportFormat, RdbVersion, Summary},
 };
 
 use super::{Ended, backup, key_range, progress::TransferBar};
 use crate::{
     CommandError, ExitCode,
-    args::{ExportArguments, added::ExportOptions},
+    args::{
+        ExportArguments,
+        added::{ExportOptions, RdbServer},
+    },
     context::Context,
     interrupt::{self, Interrupt},
     output::{Format, count, record_count},
+    transfer::FileFormat,
 };
 
 /// The default of `backup --retry-for`.
@@ -30,6 +34,8 @@ struct Report {
     records: u64,
     skipped: u64,
     dropped_ttls: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rdb_version: Option<u16>,
     seconds: f64,
 }
 
@@ -54,7 +60,8 @@ pub(super) async fn run(context: &Context, arguments: &ExportArguments, added: &
     let progress = TransferBar::new(context.printer, None, false);
     let tally = Tally::new(Arc::new(progress.clone()), MAX_WARNINGS);
     let cut = Box::pin(take_cut(context, client.clone(), &export));
-    let (unreadable, seconds) = progress.time(Box::pin(export.run(client, cut, &tally, interrupt))).await?;
+    let (Summary { unreadable, rdb_version }, seconds) =
+        progress.time(Box::pin(export.run(client, cut, &tally, interrupt))).await?;
 
     let Counts { records, skipped, altered: dropped_ttls } = tally.counts();
     let is_complete = skipped + dropped_ttls == 0;
@@ -63,9 +70,11 @@ pub(super) async fn run(context: &Context, arguments: &ExportArguments, added: &
         let advice = if unreadable > 0 { "" } else { "; JSON Lines keeps both, and --allow-loss accepts the loss" };
         context.printer.warn(&format!("warning: the export is incomplete ({losses}){advice}"));
     }
-    let summary = format!("{} exported in {seconds:.1} s", record_count(records));
+    let servers = rdb_version.map(|version| format!(", for {} or later", version.servers())).unwrap_or_default();
+    let summary = format!("{} exported in {seconds:.1} s{servers}", record_count(records));
     if !to_stdout {
-        context.printer.print(&Report { records, skipped, dropped_ttls, seconds }, |_| summary)?;
+        let rdb_version = rdb_version.map(RdbVersion::number);
+        context.printer.print(&Report { records, skipped, dropped_ttls, rdb_version, seconds }, |_| summary)?;
     } else if context.printer.format == Format::Table && context.printer.draws_progress() {
         context.printer.remark(&summary);
     }
@@ -77,20 +86,29 @@ async fn take_cut(context: &Context, client: Client, export: &Export) -> Result<
     let (monitor, id) = (Monitor::new(RETRY_TIME), backup::random_id());
     let cluster = Cluster::new(nodes, monitor.clone());
     let keys = export.range.start().clone()..export.range.end().clone();
-    let copy = CutSource::open(&cluster, keys, export.format == FileFormat::Csv, &id);
+    let copy = CutSource::open(&cluster, keys, export.is_csv(), &id);
     backup::follow(context, &monitor, "the consistent export", copy).await
 }
 
-fn format(arguments: &ExportArguments, added: &ExportOptions) -> Result<FileFormat, CommandError> {
-    match (arguments.format.map(FileFormat::from), added.spreadsheet) {
-        (Some(FileFormat::Jsonl), true) => {
-            Err(CommandError::Usage("--spreadsheet writes CSV; omit --format".to_owned()))
+fn format(arguments: &ExportArguments, added: &ExportOptions) -> Result<ExportFormat, CommandError> {
+    let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
+    let format = match (arguments.format, FileFormat::named_by(&arguments.file), added.spreadsheet) {
+        (Some(FileFormat::Jsonl | FileFormat::Rdb), _, true) => {
+            return usage("--spreadsheet writes CSV; omit --format");
         }
-        (Some(format), _) => Ok(format),
-        (None, true) if FileFormat::named_by(&arguments.file) == Some(FileFormat::Jsonl) => Err(CommandError::Usage(
-            "--spreadsheet writes CSV, but the file has a JSON extension; name it FILE.csv".to_owned(),
-        )),
-        (None, true) => Ok(FileFormat::Csv),
-        (None, false) => Ok(FileFormat::of(&arguments.file)),
+        (None, Some(FileFormat::Jsonl | FileFormat::Rdb), true) => {
+            return usage("--spreadsheet writes CSV, but the file's extension names another format; name it FILE.csv");
+        }
+        (Some(format), ..) | (None, Some(format), _) => format,
+        (None, None, true) => FileFormat::Csv,
+        (None, None, false) if added.rdb_for.is_some() => FileFormat::Rdb,
+        (None, None, false) => FileFormat::Jsonl,
+    };
+    match (format.text(), added.rdb_for) {
+        (Some(_), Some(_)) => usage("--rdb-for applies only to an RDB file; name it FILE.rdb, or pass --format rdb"),
+        (Some(format), None) => Ok(ExportFormat::Text(format)),
+        (None, None) => Ok(ExportFormat::Rdb(None)),
+        (None, Some(RdbServer::Redis)) => Ok(ExportFormat::Rdb(Some(RdbVersion::Redis7_4))),
+        (None, Some(RdbServer::Valkey)) => Ok(ExportFormat::Rdb(Some(RdbVersion::Valkey9))),
     }
 }

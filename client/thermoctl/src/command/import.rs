@@ -6,7 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::Serialize;
 use thermocline_fleet::local::{Layout, NodeAddresses};
 use thermocline_transfer::{
-    Counts, FileFormat, Input, ReadOptions, Selection, Tally,
+    Counts, Input, ReadOptions, Selection, Tally,
     import::{FileImport, Import, LiveImport, RERUN, Resumption, Server, StoreSink, import_rdb, verify_rdb},
 };
 
@@ -21,6 +21,7 @@ use crate::{
     home,
     interrupt::{self, Interrupt},
     output::record_count,
+    transfer::FileFormat,
 };
 
 /// The variable that redis-cli reads. Other users of the host can see a password in a URL.
@@ -59,7 +60,7 @@ async fn from_file(context: &Context, arguments: &ImportArguments, added: &Impor
     let progress = TransferBar::new(context.printer, input.length, true);
     let import = settings(arguments, added, interrupt.clone(), &progress);
     let durability = typed_durability(arguments.durability);
-    if format.is_none() && (input.is_rdb() || arguments.file.extension().is_some_and(|name| name == "rdb")) {
+    if format.map_or_else(|| input.is_rdb(), |format| format == FileFormat::Rdb) {
         check_rdb_options(arguments, added)?;
         // The checksum comes last, so a file is read twice. A pipe cannot be.
         if input.length.is_some() {
@@ -79,7 +80,14 @@ async fn from_file(context: &Context, arguments: &ImportArguments, added: &Impor
         trim: added.trim,
         skip_lines: added.skip_lines.unwrap_or(0),
     };
-    let file = FileImport::open(import.clone(), input, format, added.encoding, &options, resumption)?;
+    let file = FileImport::open(
+        import.clone(),
+        input,
+        format.and_then(FileFormat::text),
+        added.encoding,
+        &options,
+        resumption,
+    )?;
     let client = context.connect_to_import().await?.with_durability(durability);
     let sink = Arc::new(StoreSink::new(client, arguments.patience, interrupt.clone()).bulk());
     // A custom batch size or concurrency throttles the import.
@@ -187,8 +195,10 @@ fn check_rdb_options(arguments: &ImportArguments, added: &ImportOptions) -> Resu
 
 /// The format that the options or the file name give. `None` leaves it to the content.
 fn format(arguments: &ImportArguments, added: &ImportOptions) -> Result<Option<FileFormat>, CommandError> {
-    match (arguments.format.map(FileFormat::from), added.delimiter) {
-        (Some(FileFormat::Jsonl), Some(_)) => Err(CommandError::Usage("--delimiter applies only to CSV".to_owned())),
+    match (arguments.format, added.delimiter) {
+        (Some(FileFormat::Jsonl | FileFormat::Rdb), Some(_)) => {
+            Err(CommandError::Usage("--delimiter applies only to CSV".to_owned()))
+        }
         (None, Some(_)) => Ok(Some(FileFormat::Csv)),
         (format, _) => Ok(format.or_else(|| FileFormat::named_by(&arguments.file))),
     }

@@ -10,6 +10,7 @@ use super::kubectl::Kubectl;
 use crate::cli::{AnyCommand, AuthorityCommand};
 use crate::output::{Format, Printer};
 use crate::relay::Settings;
+use crate::transfer::FileFormat;
 use crate::{CommandError, ExitCode, PROGRAM};
 
 pub(super) fn drain(kubectl: &Kubectl, printer: Printer, node: &str, cancel: bool) -> Result<ExitCode, CommandError> {
@@ -65,8 +66,10 @@ pub(super) fn run_in_pod(
     }
     if ["import", "export"].contains(&command.as_str()) && rest.first().is_some_and(|word| !word.starts_with('-')) {
         let (sign, file) = (if command == "import" { '<' } else { '>' }, &rest[0]);
+        let is_rdb = command == "export" && FileFormat::named_by(file.as_ref()) == Some(FileFormat::Rdb);
+        let option = if is_rdb { " --rdb-for valkey-9" } else { "" };
         return Err(CommandError::Usage(format!(
-            "this command runs in a pod and cannot access local files; use: kubectl thermocline {command} - {sign} {file}"
+            "this command runs in a pod and cannot access local files; use: kubectl thermocline {command} -{option} {sign} {file}"
         )));
     }
     let (relayed, authority) = match crate::parse(

@@ -1,15 +1,18 @@
-//! Exports. They write records to a file, and can resume after the last whole record of an earlier run.
+//! Exports. They write records to a file, and in a text format can resume after the last whole record of an earlier run.
 
 mod cut_source;
 mod live_source;
 mod output_file;
+mod rdb_writer;
 mod record_writer;
 mod spreadsheet;
 #[cfg(test)]
 mod typed_line_test;
 
 use std::{
-    io::{BufWriter, Write},
+    fs::File,
+    io::{self, BufWriter},
+    os::fd::AsFd,
     path::{Path, PathBuf},
 };
 
@@ -17,6 +20,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use thermocline_client::{Client, DisplayKey, KeyRange, Record, ScanOptions};
 use thermocline_proto::v1::ValueType;
+pub use thermocline_structures::rdb::Version as RdbVersion;
 use thermocline_structures::{
     keys::{self, Listed},
     rdb::Libraries,
@@ -27,6 +31,7 @@ pub(crate) use self::record_writer::RecordWriter;
 use self::{
     live_source::{Exported, LiveSource, resume_after},
     output_file::OutputFile,
+    rdb_writer::RdbWriter,
 };
 use crate::{
     error::{SourceError, TransferError},
@@ -37,7 +42,25 @@ use crate::{
     typed_line::type_name,
 };
 
-type Output = RecordWriter<BufWriter<Box<dyn Write + Send>>>;
+type TextOutput = RecordWriter<BufWriter<File>>;
+
+/// The format of an export.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExportFormat {
+    /// JSON Lines or CSV.
+    Text(FileFormat),
+    /// An RDB file of this version, or of the oldest one that holds the keys.
+    Rdb(Option<RdbVersion>),
+}
+
+/// The result of an export, besides the counts of its [`Tally`].
+#[derive(Debug, Clone, Copy)]
+pub struct Summary {
+    /// The skipped keys whose loss is not a known limit of the format.
+    pub unreadable: u64,
+    /// The version of an RDB file.
+    pub rdb_version: Option<RdbVersion>,
+}
 
 /// The settings of an export.
 #[derive(Debug)]
@@ -47,7 +70,7 @@ pub struct Export {
     /// The keys to export.
     pub range: KeyRange,
     /// The format of the file.
-    pub format: FileFormat,
+    pub format: ExportFormat,
     /// Whether CSV columns are base64.
     pub base64: bool,
     /// Whether CSV is escaped for a spreadsheet.
@@ -58,6 +81,21 @@ pub struct Export {
     pub resume: bool,
     /// Whether an existing file may be replaced.
     pub overwrite: bool,
+}
+
+enum Output {
+    Text(TextOutput),
+    Rdb(Box<RdbWriter>),
+}
+
+impl Output {
+    /// Keeps the records so far if the export can be resumed, and returns their number.
+    fn flush(&mut self, tally: &Tally) -> Result<u64, TransferError> {
+        match self {
+            Self::Text(output) => output.finish(),
+            Self::Rdb(_) => Ok(tally.counts().records),
+        }
+    }
 }
 
 enum Source {
@@ -75,21 +113,26 @@ impl Source {
 }
 
 impl Export {
-    /// Writes the file, and returns the number of skipped keys that were unreadable. Only a consistent export awaits `cut`.
+    /// Whether the format holds only strings without a TTL.
+    pub fn is_csv(&self) -> bool {
+        self.format == ExportFormat::Text(FileFormat::Csv)
+    }
+
+    const fn can_resume(&self) -> bool {
+        !(self.spreadsheet || self.consistent || matches!(self.format, ExportFormat::Rdb(_)))
+    }
+
+    /// Writes the file. Only a consistent export awaits `cut`.
     pub async fn run<E: From<TransferError>>(
         &self,
         client: Client,
         cut: impl Future<Output = Result<CutSource, E>>,
         tally: &Tally,
         interrupt: Interrupt,
-    ) -> Result<u64, E> {
-        let advice = if self.spreadsheet || self.consistent {
-            "pass --overwrite to start over"
-        } else {
-            "pass --resume to continue"
-        };
+    ) -> Result<Summary, E> {
+        let advice = if self.can_resume() { "pass --resume to continue" } else { "pass --overwrite to start over" };
         let interruption = |records| E::from(TransferError::Interrupted { records, resume: advice });
-        let (mut output, place, rest) = self.open(&client).await?;
+        let (mut output, place, rest) = self.open(&client, tally).await?;
         let mut interrupted = std::pin::pin!(interrupt.wait());
         let mut source = if self.consistent {
             let opened = tokio::select! {
@@ -99,17 +142,20 @@ impl Export {
             };
             Source::Cut(Box::new(opened.inspect_err(|_| place.discard())?))
         } else {
-            Source::Live(Box::new(LiveSource::new(client, rest, self.format == FileFormat::Csv)))
+            Source::Live(Box::new(LiveSource::new(client, rest, self.is_csv())))
         };
         let mut unreadable = 0;
         let ended = loop {
             let next = tokio::select! {
-                () = &mut interrupted => return Err(interruption(output.finish()?)),
+                () = &mut interrupted => return Err(interruption(output.flush(tally)?)),
                 next = source.next() => next,
             };
             let Ok(Some(exported)) = next else { break next };
             unreadable += u64::from(matches!(exported, Exported::Unreadable { .. }));
-            let written = self.write(&mut output, exported, tally);
+            let written = match &mut output {
+                Output::Text(output) => self.write(output, exported, tally),
+                Output::Rdb(output) => output.write(exported),
+            };
             if matches!(written, Err(TransferError::NotText { .. })) {
                 // A format that cannot hold the records could not be resumed.
                 place.discard();
@@ -117,24 +163,32 @@ impl Export {
             written?;
         };
         // What came before a failure is kept, so that it can be resumed.
-        let records = output.finish()?;
+        let records = output.flush(tally)?;
         ended.map_err(|source| TransferError::Export { advice, records, source: Box::new(source) })?;
+        let (summary, formulas) = match output {
+            Output::Text(output) => (Summary { unreadable, rdb_version: None }, output.formulas()),
+            Output::Rdb(output) => {
+                let rdb_version = Some(output.finish()?);
+                (Summary { unreadable: tally.counts().skipped, rdb_version }, 0)
+            }
+        };
         place.complete()?;
-        if output.formulas() > 0 {
+        if formulas > 0 {
             tally.warn(&format!(
                 "a spreadsheet would run {} of the cells as formulas; export with --spreadsheet to open the file in one",
-                count(output.formulas())
+                count(formulas)
             ));
         }
-        Ok(unreadable)
+        Ok(summary)
     }
 
     /// Also returns the keys that the file still lacks.
-    async fn open(&self, client: &Client) -> Result<(Output, OutputFile, ScanOptions), TransferError> {
+    async fn open(&self, client: &Client, tally: &Tally) -> Result<(Output, OutputFile, ScanOptions), TransferError> {
         let mut rest =
             ScanOptions { start: self.range.start().clone(), end: self.range.end().clone(), ..ScanOptions::default() };
-        let (file, place, is_empty): (Box<dyn Write + Send>, _, _) = if self.file.as_os_str() == "-" {
-            (Box::new(std::io::stdout()), OutputFile::InPlace, true)
+        let (file, place, is_empty) = if self.file.as_os_str() == "-" {
+            let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(output_file::failed(&self.file))?;
+            (File::from(stdout), OutputFile::InPlace, true)
         } else {
             let mut begun = OutputFile::open(self)?;
             if let Some((first, last)) = &begun.keys {
@@ -143,20 +197,29 @@ impl Export {
             }
             begun.cut().map_err(output_file::failed(&self.file))?;
             // A resumed CSV file without a record yet may have its header or not: it was cut back to nothing.
-            (Box::new(begun.file), begun.place, begun.keys.is_none())
+            (begun.file, begun.place, begun.keys.is_none())
         };
-        let mut output =
-            RecordWriter::new(BufWriter::new(file), self.format, self.base64, self.file.display().to_string())
-                .for_spreadsheet(self.spreadsheet);
-        if is_empty {
-            output.begin()?;
-        }
+        let what = self.file.display().to_string();
+        let output = match self.format {
+            ExportFormat::Rdb(target) => {
+                let can_seek = place != OutputFile::InPlace;
+                Output::Rdb(Box::new(RdbWriter::new(file, can_seek, target, what, tally.clone())?))
+            }
+            ExportFormat::Text(format) => {
+                let mut output = RecordWriter::new(BufWriter::new(file), format, self.base64, what)
+                    .for_spreadsheet(self.spreadsheet);
+                if is_empty {
+                    output.begin()?;
+                }
+                Output::Text(output)
+            }
+        };
         Ok((output, place, rest))
     }
 
     /// Writes as much of a key as the format holds, and reports the rest.
-    fn write(&self, output: &mut Output, exported: Exported, tally: &Tally) -> Result<(), TransferError> {
-        let (is_csv, before) = (self.format == FileFormat::Csv, output.records);
+    fn write(&self, output: &mut TextOutput, exported: Exported, tally: &Tally) -> Result<(), TransferError> {
+        let (is_csv, before) = (self.is_csv(), output.records);
         match exported {
             Exported::Collection(spool) => output.write_collection(*spool)?,
             Exported::Unreadable { key, reason } => tally.skip(DisplayKey(&key), reason),

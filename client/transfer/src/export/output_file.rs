@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use thermocline_client::{DisplayKey, KeyRange};
 
-use super::{Export, record_writer::csv_header};
+use super::{Export, ExportFormat, record_writer::csv_header};
 use crate::{
     error::TransferError,
     parse::{FileFormat, LineError, Mark, RecordReader},
@@ -120,7 +120,7 @@ impl OutputFile {
         let replaces = export.overwrite || export.resume;
         let beside = |new| Self::Beside { partial: partial.clone(), place: path.clone(), new, replaces };
         let was_consistent = partial.exists() && marker(&partial).exists();
-        let can_resume = !(was_consistent || export.consistent || export.spreadsheet);
+        let can_resume = export.can_resume() && !was_consistent;
         if export.resume {
             if was_consistent {
                 return Err(TransferError::Usage(format!(
@@ -191,9 +191,12 @@ fn locked(file: File, path: &Path) -> Result<File, TransferError> {
 }
 
 fn go_on(path: &Path, place: OutputFile, export: &Export) -> Result<Begun, TransferError> {
+    let ExportFormat::Text(format) = export.format else {
+        return Err(TransferError::Usage("an RDB export cannot be resumed; pass --overwrite to start over".to_owned()));
+    };
     let file = OpenOptions::new().write(true).open(path).map_err(failed(path))?;
     let file = locked(file, path)?;
-    let Kept { end, keys, base64 } = kept(path, export.format)?;
+    let Kept { end, keys, base64 } = kept(path, format)?;
     in_range(path, keys.as_ref(), &export.range)?;
     if keys.is_some() && base64.is_some_and(|base64| base64 != export.base64) {
         let (columns, advice) = if export.base64 { ("text", "omit --base64") } else { ("base64", "pass --base64") };
@@ -273,7 +276,7 @@ mod tests {
         OutputFile::open(&Export {
             file: path.to_owned(),
             range: KeyRange::all(),
-            format: FileFormat::of(path),
+            format: ExportFormat::Text(FileFormat::of(path)),
             base64: false,
             spreadsheet: false,
             consistent: flag == "consistent",

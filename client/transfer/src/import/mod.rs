@@ -14,4 +14,5 @@ pub use live::{LiveImport, Server};
 pub use pipeline::{Import, RERUN};
 pub use rdb::{import_rdb, verify_rdb};
 pub use records::{BatchSink, SortedSink};
+pub(crate) use redis_keys::key_label;
 pub use store_sink::StoreSink;

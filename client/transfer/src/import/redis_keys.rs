@@ -4,7 +4,7 @@ use thermocline_client::DisplayKey;
 use thermocline_structures::keys::{DATABASES, MAX_NAME_BYTES};
 
 /// A key of the source in a message.
-pub(super) fn key_label(database: u64, name: &[u8]) -> String {
+pub(crate) fn key_label(database: u64, name: &[u8]) -> String {
     match database {
         0 => DisplayKey(name).to_string(),
         _ => format!("{} of database {database}", DisplayKey(name)),

@@ -17,7 +17,8 @@ use crate::{Entry, Kind, Reply, parse_integer};
 const BAD_FORMAT: Error = Error::new("ERR Bad data format");
 
 pub(super) const COMMANDS: &[Command] = &[
-    read("dump", 2, dump).differs("The payload is not compressed. That of a stream needs Redis 7.2 or Valkey."),
+    read("dump", 2, dump)
+        .differs("The payload is not compressed, and has the oldest RDB version that holds the value."),
     adds("restore", -4, restore)
         .differs("Ignores `IDLETIME` and `FREQ`. Refuses module types and hash fields with a TTL."),
 ];
@@ -64,9 +65,17 @@ fn dump(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         rdb::dump_string(&entry.value)
     } else {
         let collection = Collection::decode(tx, key, entry)?;
-        rdb::dump_collection(collection.of(), collection.items(tx)?).ok_or(Error::CORRUPT)?
+        rdb::dump_collection(collection.of(), elements(tx, &collection)?).map_err(|_| Error::CORRUPT)?
     };
     Ok(Reply::Bulk(payload))
+}
+
+fn elements(tx: &mut Transaction<'_>, collection: &Collection) -> Result<Vec<Element>> {
+    let element = |(name, value): Item| match collection.of() {
+        Type::SortedSet => Ok(Element { name, score: Score::decode(&value)?.value(), ..Element::default() }),
+        _ => Ok(Element { name, value, ..Element::default() }),
+    };
+    collection.items(tx)?.into_iter().map(element).collect()
 }
 
 fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {

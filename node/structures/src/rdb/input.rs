@@ -5,7 +5,8 @@ use std::io::{ErrorKind, Read};
 use bytes::Bytes;
 use crc::{Digest, Table};
 
-use super::{CHECKSUM, Dropped, Error, Result, Unsupported, check};
+use super::checksum::CHECKSUM;
+use super::{Dropped, Error, Result, Unsupported, check};
 
 /// A longer string is skipped. It exceeds the limit of a value, because a string can pack many elements.
 const MAX_STRING_BYTES: u64 = 32 << 20;

@@ -1,9 +1,12 @@
 //! Redis's serialization format: RDB files, and the payloads of `DUMP` and `FUNCTION DUMP`.
 //!
 //! Readers pass a collection's elements to a [`Sink`] one by one, so their memory does not grow with the collection. They accept
-//! any format version and fail at the first unknown type, because a type's encoding never changes.
+//! any format version and fail at the first unknown type, because a type's encoding never changes. Writers choose the oldest
+//! [`Version`] that holds the data.
 
+mod checksum;
 mod file;
+mod file_writer;
 mod hashes;
 mod input;
 mod libraries;
@@ -11,24 +14,27 @@ mod output;
 mod packed;
 mod payload;
 mod skip;
+mod stream_writer;
 mod streams;
 mod tag;
 #[cfg(test)]
 mod tests;
 mod value;
+mod version;
 
 use std::io;
 
 use bytes::Bytes;
-use crc::{CRC_64_REDIS, Crc, Table};
 
 pub use self::file::{FileReader, HEADER_BYTES, Key, Record, is_header};
+pub use self::file_writer::{FileWriter, KeyHeader};
 pub use self::libraries::Libraries;
+pub use self::output::Encoding;
 pub(crate) use self::payload::{dump_collection, dump_string, parse_value};
 pub use self::payload::{dump_libraries, dump_stream, parse_libraries, seal};
+pub use self::stream_writer::{EncodedStream, encode_stream};
+pub use self::version::Version;
 use crate::portable::{Element, Type};
-
-static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
 type Result<T> = std::result::Result<T, Error>;
 

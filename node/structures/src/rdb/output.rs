@@ -1,8 +1,40 @@
-//! Writes numbers, strings and listpacks.
+//! Writes numbers, strings, elements and listpacks.
 
 use bytes::BufMut;
 
 use super::packed::{END, LISTPACK_HEADER_BYTES};
+use super::tag;
+use crate::portable::{Element, Type};
+
+/// An encoding that lists a collection's elements one by one. A server packs a small collection when it loads it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Encoding(u8);
+
+impl Encoding {
+    /// `None` for a stream.
+    pub const fn of(of: Type) -> Option<Self> {
+        match of {
+            Type::Hash => Some(Self(tag::HASH)),
+            Type::Set => Some(Self(tag::SET)),
+            Type::SortedSet => Some(Self(tag::SORTED_SET)),
+            Type::List => Some(Self(tag::LIST)),
+            Type::Stream => None,
+        }
+    }
+
+    pub(super) const fn tag(self) -> u8 {
+        self.0
+    }
+
+    pub(super) fn put_element(self, out: &mut Vec<u8>, element: &Element) {
+        put_string(out, &element.name);
+        match self.0 {
+            tag::HASH => put_string(out, &element.value),
+            tag::SORTED_SET => out.put_f64_le(element.score),
+            _ => {}
+        }
+    }
+}
 
 pub(super) fn put_number(out: &mut Vec<u8>, number: u64) {
     match number {
@@ -25,10 +57,17 @@ pub(super) fn put_string(out: &mut Vec<u8>, string: &[u8]) {
     out.put_slice(string);
 }
 
+/// Writes a Unix time, or -1 for none.
+pub(super) fn put_time(out: &mut Vec<u8>, time_ms: Option<u64>) {
+    out.put_i64_le(time_ms.map_or(-1, |time_ms| time_ms.try_into().unwrap_or(i64::MAX)));
+}
+
 #[derive(Default)]
 pub(super) struct Listpack {
     entries: Vec<u8>,
     count: u16,
+    /// An entry's size is the largest that its digits allow. Servers before Valkey 9 expect one digit more, and would crash.
+    pub needs_valkey_9: bool,
 }
 
 impl Listpack {
@@ -61,21 +100,12 @@ impl Listpack {
         self.entries.put_slice(encoding);
         self.entries.put_slice(data);
         let size = encoding.len() + data.len();
-        let last = back_length_bytes(size) - 1;
+        // The size follows in digits of 7 bits, for reading backwards.
+        let last = size.ilog2() / 7;
+        self.needs_valkey_9 |= last > 0 && size + 1 == 0x80 << (7 * last);
         self.entries.push((size >> (7 * last)) as u8);
         self.entries.extend((0..last).rev().map(|digit| (size >> (7 * digit)) as u8 | 0x80));
         // The largest count means "unknown".
         self.count = self.count.saturating_add(1);
-    }
-}
-
-/// The size of the length that follows a listpack entry. All bounds but the first are one less than the digits allow, as in Redis 7.
-const fn back_length_bytes(entry_bytes: usize) -> usize {
-    match entry_bytes {
-        0..0x80 => 1,
-        0x80..0x3fff => 2,
-        0x3fff..0x1f_ffff => 3,
-        0x1f_ffff..0xfff_ffff => 4,
-        _ => 5,
     }
 }

@@ -2,22 +2,19 @@
 //!
 //! Each payload states the version that its body needs, so that older servers accept as much as possible.
 
+use std::io::{Cursor, Read};
+
 use bytes::{BufMut, Bytes};
 
+use super::checksum::CHECKSUM;
 use super::input::Input;
-use super::output::{put_count, put_string};
-use super::streams::put_stream;
+use super::output::{Encoding, put_count, put_string};
 use super::tag::{self, Dialect};
 use super::value::{Context, ValueReader};
-use super::{CHECKSUM, Error, Result, Sink, Unsupported, Value, skip};
-use crate::collection::{Item, Score};
-use crate::portable::Type;
+use super::{Error, Result, Sink, Unsupported, Value, Version, encode_stream, skip};
+use crate::portable::{Element, Type};
 use crate::stream::Contents;
 
-const REDIS_5: u16 = 9;
-const REDIS_7_0: u16 = 10;
-const REDIS_7_2: u16 = 11;
-const FIRST_VALKEY_VERSION: u16 = 80;
 /// Bounds the memory and the time that a compressed payload can take.
 const BUDGET_BYTES: u64 = 64 << 20;
 /// The memory of a library besides its source.
@@ -26,35 +23,27 @@ const LIBRARY_BYTES: u64 = 256;
 pub(crate) fn dump_string(string: &[u8]) -> Bytes {
     let mut body = vec![tag::STRING];
     put_string(&mut body, string);
-    seal(body, REDIS_5)
+    seal(body, Version::Redis5.number())
 }
 
-/// `None` if the items are corrupt.
-pub(crate) fn dump_collection(of: Type, items: Vec<Item>) -> Option<Bytes> {
-    let mut body = vec![match of {
-        Type::Hash => tag::HASH,
-        Type::Set => tag::SET,
-        Type::SortedSet => tag::SORTED_SET,
-        Type::List => tag::LIST,
-        Type::Stream => return Contents::from_items(items).as_ref().map(dump_stream),
-    }];
-    put_count(&mut body, items.len());
-    for (name, value) in items {
-        put_string(&mut body, &name);
-        match of {
-            Type::Hash => put_string(&mut body, &value),
-            Type::SortedSet => body.put_f64_le(Score::decode(&value).ok()?.value()),
-            _ => {}
-        }
-    }
-    Some(seal(body, REDIS_5))
+/// Fails if the items of a stream are corrupt.
+pub(crate) fn dump_collection(of: Type, elements: Vec<Element>) -> Result<Bytes> {
+    let Some(encoding) = Encoding::of(of) else {
+        let mut stream = encode_stream(elements.into_iter().map(Ok), || Cursor::new(Vec::new()))?;
+        let mut body = vec![stream.tag];
+        stream.body.read_to_end(&mut body)?;
+        return Ok(seal(body, stream.version.number()));
+    };
+    let mut body = vec![encoding.tag()];
+    put_count(&mut body, elements.len());
+    elements.iter().for_each(|element| encoding.put_element(&mut body, element));
+    Ok(seal(body, Version::Redis5.number()))
 }
 
-/// The payload from which `RESTORE` creates a stream.
-pub fn dump_stream(contents: &Contents) -> Bytes {
-    let mut body = vec![tag::STREAM_3];
-    put_stream(&mut body, contents);
-    seal(body, REDIS_7_2)
+/// The payload from which `RESTORE` creates a stream. Fails if an entry has no fields, or a field no value.
+pub fn dump_stream(contents: Contents) -> Result<Bytes> {
+    let items = contents.into_items().into_iter().map(|(name, value)| Element { name, value, ..Element::default() });
+    dump_collection(Type::Stream, items.collect())
 }
 
 /// The payload of `FUNCTION DUMP`.
@@ -64,13 +53,13 @@ pub fn dump_libraries(sources: &[Bytes]) -> Bytes {
         body.push(tag::LIBRARY);
         put_string(&mut body, source);
     }
-    seal(body, REDIS_7_0)
+    seal(body, Version::Redis7_0.number())
 }
 
 /// Without `is_v3`, it refuses what the nodes without version 3 programs refuse, so that all replicas agree.
 pub(crate) fn parse_value(payload: &[u8], now_ms: u64, is_v3: bool, sink: Sink<'_>) -> Result<Value> {
     let (mut input, version) = open(payload).ok_or(Error::Checksum)?;
-    let dialect = if version >= FIRST_VALKEY_VERSION { Dialect::Valkey } else { Dialect::Redis };
+    let dialect = if version >= Version::Valkey9.number() { Dialect::Valkey } else { Dialect::Redis };
     let mut encoding = input.byte()?;
     if !is_v3 && needs_v3(dialect, encoding) {
         return Err(Error::NeedsUpgrade(encoding));

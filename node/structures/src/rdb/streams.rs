@@ -1,14 +1,13 @@
-//! Reads and writes streams: listpack nodes of entries, then counters, then consumer groups.
+//! Reads streams: listpack nodes of entries, then counters, then consumer groups.
 //!
 //! A node starts with field names that its entries can share. The ids of its entries are relative to the node's id.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 
 use super::input::Input;
-use super::output::{Listpack, put_count, put_number, put_string};
 use super::packed::Packed;
 use super::value::ValueReader;
 use super::{Dropped, Error, Result, Unsupported, check, skip, tag};
@@ -21,9 +20,8 @@ pub(super) const MAX_FIELDS: usize = 1 << 18;
 pub(super) const MAX_NAME_BYTES: usize = 1015;
 /// The memory of a group, a consumer or a pending entry, without its name.
 const STATE_BYTES: u64 = 256;
-const NODE_ENTRIES: usize = 100;
 const DELETED: u8 = 1;
-const SHARES_FIELDS: u8 = 2;
+pub(super) const SHARES_FIELDS: u8 = 2;
 
 /// The entries read so far.
 #[derive(Default)]
@@ -175,79 +173,7 @@ impl<R: Read> ValueReader<'_, R> {
     }
 }
 
-/// Writes a stream in the encoding [`tag::STREAM_3`].
-pub(super) fn put_stream(out: &mut Vec<u8>, contents: &Contents) {
-    let nodes = contents.entries.chunks(NODE_ENTRIES);
-    put_count(out, nodes.len());
-    nodes.for_each(|entries| put_node(out, entries));
-    put_count(out, contents.entries.len());
-    put_id(out, contents.last_id);
-    put_id(out, contents.entries.first().map_or(0, |(id, _)| *id));
-    put_id(out, contents.max_deleted_id);
-    put_number(out, contents.entries_added);
-    put_count(out, contents.groups.len());
-    contents.groups.iter().for_each(|group| put_group(out, group));
-}
-
-fn put_node(out: &mut Vec<u8>, entries: &[(u128, Vec<Bytes>)]) {
-    let Some((base, first)) = entries.first() else { return };
-    let (shared, (base_ms, base_sequence)) = (first.iter().step_by(2), split(*base));
-    let mut node = Listpack::default();
-    node.integer(entries.len() as i64);
-    node.integer(0);
-    node.integer(shared.len() as i64);
-    shared.clone().for_each(|name| node.string(name));
-    node.integer(0);
-    for (id, fields) in entries {
-        let (shares_fields, count) = (fields.iter().step_by(2).eq(shared.clone()), fields.len() as i64 / 2);
-        let (ms, sequence) = split(*id);
-        node.integer(if shares_fields { SHARES_FIELDS.into() } else { 0 });
-        node.integer(ms.wrapping_sub(base_ms).cast_signed());
-        node.integer(sequence.wrapping_sub(base_sequence).cast_signed());
-        // An entry ends with the number of its listpack elements, for reading backwards.
-        if shares_fields {
-            fields.iter().skip(1).step_by(2).for_each(|value| node.string(value));
-            node.integer(3 + count);
-        } else {
-            node.integer(count);
-            fields.iter().for_each(|string| node.string(string));
-            node.integer(4 + 2 * count);
-        }
-    }
-    put_string(out, &base.to_be_bytes());
-    node.finish(out);
-}
-
-fn put_group(out: &mut Vec<u8>, group: &Group) {
-    put_string(out, &group.name);
-    put_id(out, group.last_id);
-    put_number(out, group.entries_read.unwrap_or(u64::MAX));
-    put_count(out, group.pending.len());
-    let mut owned = BTreeMap::<_, Vec<_>>::new();
-    for entry in &group.pending {
-        out.put_u128(entry.id);
-        out.put_u64_le(entry.delivered_ms);
-        put_number(out, entry.deliveries);
-        owned.entry(&entry.consumer).or_default().push(entry.id);
-    }
-    put_count(out, group.consumers.len());
-    for consumer in &group.consumers {
-        put_string(out, &consumer.name);
-        out.put_u64_le(consumer.seen_ms);
-        out.put_u64_le(consumer.active_ms.unwrap_or(u64::MAX));
-        let ids = owned.remove(&consumer.name).unwrap_or_default();
-        put_count(out, ids.len());
-        ids.into_iter().for_each(|id| out.put_u128(id));
-    }
-}
-
-fn put_id(out: &mut Vec<u8>, id: u128) {
-    let (ms, sequence) = split(id);
-    put_number(out, ms);
-    put_number(out, sequence);
-}
-
-const fn split(id: u128) -> (u64, u64) {
+pub(super) const fn split(id: u128) -> (u64, u64) {
     ((id >> 64) as u64, id as u64)
 }
 

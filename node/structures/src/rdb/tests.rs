@@ -2,6 +2,7 @@
 //! That of Redis 8.8 holds only the types that are new in it.
 
 mod dialects;
+mod writing;
 
 use std::collections::BTreeMap;
 
@@ -195,8 +196,9 @@ fn restore_recreates_a_dumped_key_of_each_type() {
         stream.last_id = u128::MAX;
         stream.entries.extend((0..len).map(|n| (u128::MAX / 400 * (n as u128 + 1), words(&format!("f{} v", n % 2)))));
         stream.entries_added = 1000;
-        assert_eq!(restore(&mut database, "x 0", &dump_stream(&stream)), "+OK");
-        assert!(dump(&mut database, "x") == dump_stream(&stream));
+        let payload = dump_stream(stream).unwrap();
+        assert_eq!(restore(&mut database, "x 0", &payload), "+OK");
+        assert!(dump(&mut database, "x") == payload);
         for (key, read) in
             [("h", "HGET # m2"), ("s", "SCARD #"), ("z", "ZRANGE # 0 -1 WITHSCORES"), ("l", "LRANGE # 0 -1")]
         {

@@ -4,12 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::items::{
-    Backlog, CONSUMER, ConsumerState, ENTRY, GROUP, GroupState, METADATA, Metadata, PENDING, decode_fields, entry_item,
-    id_in,
-};
+use super::items::{Backlog, ConsumerState, GroupState, METADATA, Metadata, Part, entry_item};
 use crate::collection::Item;
-use crate::wire::leading_u64;
 
 /// An entry that was delivered and not yet acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -96,16 +92,14 @@ impl Contents {
         let (mut metadata, mut entries, mut states) = (None, Vec::new(), Vec::new());
         let mut members = BTreeMap::<u64, (Vec<Consumer>, Vec<Pending>)>::new();
         for item in items {
-            match item.0.split_first().map(|(tag, rest)| (*tag, leading_u64(rest)))? {
-                (METADATA, _) => metadata = Metadata::decode(item.1),
-                (ENTRY, _) => entries.push((id_in(&item.0)?, decode_fields(item.1)?)),
-                (GROUP, _) => states.push(GroupState::decode(item)?),
-                (CONSUMER, Some(group)) => {
-                    let ConsumerState { name, seen_ms, active_ms, .. } = ConsumerState::decode(item)?;
+            match Part::decode(item)? {
+                Part::Metadata(decoded) => metadata = Some(decoded),
+                Part::Entry(id, fields) => entries.push((id, fields)),
+                Part::Group(state) => states.push(state),
+                Part::Consumer(group, ConsumerState { name, seen_ms, active_ms, .. }) => {
                     members.entry(group).or_default().0.push(Consumer { name, seen_ms, active_ms });
                 }
-                (PENDING, Some(group)) => members.entry(group).or_default().1.push(Pending::decode(item)?),
-                _ => return None,
+                Part::Pending(group, pending) => members.entry(group).or_default().1.push(pending),
             }
         }
         let groups = states.into_iter().map(|GroupState { name, number, last_id, entries_read, .. }| {

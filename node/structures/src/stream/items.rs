@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::Pending;
 use crate::collection::{Item, MAX_NAME_BYTES};
-use crate::wire::{put_bytes, take_bytes};
+use crate::wire::{leading_u64, put_bytes, take_bytes};
 
 /// The id of an entry: milliseconds in the high half, and a sequence number in the low half.
 pub(crate) type Id = u128;
@@ -62,6 +62,28 @@ pub(super) fn decode_fields(mut value: Bytes) -> Option<Vec<Bytes>> {
 
 fn optional(number: u64) -> Option<u64> {
     (number != NONE).then_some(number)
+}
+
+/// A decoded item. Consumers and pending entries come with the number of their group.
+pub(crate) enum Part {
+    Metadata(Metadata),
+    Consumer(u64, ConsumerState),
+    Entry(Id, Vec<Bytes>),
+    Group(GroupState),
+    Pending(u64, Pending),
+}
+
+impl Part {
+    pub(crate) fn decode(item: Item) -> Option<Self> {
+        Some(match item.0.split_first().map(|(tag, rest)| (*tag, leading_u64(rest)))? {
+            (METADATA, _) => Self::Metadata(Metadata::decode(item.1)?),
+            (CONSUMER, Some(group)) => Self::Consumer(group, ConsumerState::decode(item)?),
+            (ENTRY, _) => Self::Entry(id_in(&item.0)?, decode_fields(item.1)?),
+            (GROUP, _) => Self::Group(GroupState::decode(item)?),
+            (PENDING, Some(group)) => Self::Pending(group, Pending::decode(item)?),
+            _ => return None,
+        })
+    }
 }
 
 /// The item that every stream has, even one without entries.

@@ -84,7 +84,10 @@ impl Copier {
         let added = info.take::<Option<u64>>("entries-added")?.unwrap_or(length);
         let deleted = info.take::<Option<Id>>("max-deleted-entry-id")?.unwrap_or_default();
 
-        let payload = rdb::dump_stream(&Contents { groups, ..Contents::default() });
+        let payload = match rdb::dump_stream(Contents { groups, ..Contents::default() }) {
+            Ok(payload) => payload,
+            Err(error) => return Ok(Outcome::Skipped(error.to_string())),
+        };
         self.write(pipe().cmd("RESTORE").arg((to, 0, payload.as_ref(), "REPLACE"))).await?;
         let Some(copied) = self.copy_entries(key, to, last_id).await? else {
             self.write(pipe().cmd("DEL").arg(to)).await?;

@@ -3,9 +3,9 @@
 use anyhow::Result;
 use redis::Commands;
 use thermocline_client::KeyRange;
-use thermocline_harness::Cluster;
+use thermocline_harness::{Cluster, Valkey};
 
-use super::{all_is_shipped, spec};
+use super::{all_is_shipped, archive_range, spec, values};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn collections_are_marked_in_the_history_and_their_range_deletes_are_shipped() -> Result<()> {
@@ -31,5 +31,27 @@ async fn collections_are_marked_in_the_history_and_their_range_deletes_are_shipp
     all_is_shipped(&cluster).await?;
     assert_eq!(cluster.run(&["authority", "get", "later"])?["value"], "shipped");
     assert_eq!(cluster.run(&["authority", "history", "l"])?["versions"][0]["change"], "delete");
+    cluster.finish()
+}
+
+#[suite::slow]
+#[tokio::test(flavor = "multi_thread")]
+async fn an_rdb_export_has_the_archived_values() -> Result<()> {
+    let cluster = Cluster::start(spec().redis())?;
+    let (mut redis, value, long) = (cluster.connect("main-0")?, "v".repeat(5000), "k".repeat(5000));
+    all_is_shipped(&cluster).await?;
+    let () = redis.mset(&[("key", &value), (long.as_str(), &value)])?;
+    all_is_shipped(&cluster).await?;
+    archive_range(&cluster, "a", "z").await?;
+    assert!(values(&cluster, "archived")? > 0);
+
+    let file = cluster.directory().join("archived.rdb");
+    for option in ["--consistent", "--overwrite"] {
+        cluster.run(&["export", &file.display().to_string(), option])?;
+        let valkey = Valkey::load(&file)?;
+        let mut loaded = redis::Client::open(format!("redis://{}", valkey.address))?.get_connection()?;
+        let found: Vec<String> = loaded.mget(&["key", long.as_str()])?;
+        assert!(found == [value.as_str(); 2], "{option}");
+    }
     cluster.finish()
 }

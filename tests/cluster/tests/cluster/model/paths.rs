@@ -148,7 +148,8 @@ impl World<'_> {
     }
 
     fn export_and_import(&mut self, stage: &Stage) -> Result<()> {
-        let file = self.cluster.directory().join(format!("export-{}.jsonl", self.round)).display().to_string();
+        let format = if self.round.is_multiple_of(2) { "jsonl" } else { "rdb" };
+        let file = self.cluster.directory().join(format!("export-{}.{format}", self.round)).display().to_string();
         self.across_locks(stage, || self.cluster.run(&["export", &file]))?;
         let exported = self.change_and_delete_everything()?;
         self.cluster.run(&["import", &file])?;

@@ -13,13 +13,13 @@ use super::generator::PREFIXES;
 use super::sharded_cluster;
 
 const TTL_MS: i64 = 100_000_000;
-const LIBRARY: &str = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+pub(super) const LIBRARY: &str = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
 const STREAM_READS: [&str; 4] =
     ["XRANGE events - +", "XINFO GROUPS events", "XPENDING events workers", "XADD events 5000-0 a 1"];
 
 /// Runs `command`, and checks its exit code and parts of its output.
 #[track_caller]
-fn expect(command: &mut Command, code: i32, parts: &[&str]) -> String {
+pub(super) fn expect(command: &mut Command, code: i32, parts: &[&str]) -> String {
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(code), "{text}");
@@ -28,7 +28,7 @@ fn expect(command: &mut Command, code: i32, parts: &[&str]) -> String {
 }
 
 /// Writes every type in three sizes, and returns the keys. Every other key has a TTL.
-fn fill(source: &mut Connection) -> Result<Vec<Bytes>> {
+pub(super) fn fill(source: &mut Connection) -> Result<Vec<Bytes>> {
     let mut writes =
         vec![vec!["SET".into(), Bytes::from_static(b"\xff\0"), Bytes::from_static(b"\0\xfe")], command("SET empty ")];
     for (prefix, len) in PREFIXES.into_iter().zip([1, 512, 700]) {
@@ -45,7 +45,7 @@ fn fill(source: &mut Connection) -> Result<Vec<Bytes>> {
 }
 
 /// Writes a stream that takes several requests. Its last entry and one of its pending entries are deleted.
-fn fill_stream(source: &mut Connection) -> Result<()> {
+pub(super) fn fill_stream(source: &mut Connection) -> Result<()> {
     let mut writes: Vec<_> = (1..=5000).map(|n| command(&format!("XADD events {n} f{} {n}", n % 3))).collect();
     let group = [
         "XGROUP CREATE events workers 0",

@@ -4,6 +4,7 @@ mod compare;
 pub(crate) mod connection;
 mod generator;
 mod import;
+mod rdb_export;
 
 use anyhow::Result;
 use thermocline_harness::{Cluster, Spec, Valkey, seed, setting};
