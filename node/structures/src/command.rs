@@ -209,6 +209,12 @@ impl Command {
         self.key_args(args).cloned().collect()
     }
 
+    /// The positions of the [`keys`](Self::keys) in `args`.
+    #[doc(hidden)]
+    pub fn key_positions(&self, args: &[Bytes]) -> Vec<usize> {
+        self.key_args(args).filter_map(|key| args.element_offset(key)).collect()
+    }
+
     pub(crate) fn key_args<'a>(&self, args: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
         let distance = self.last_key.unsigned_abs() as usize;
         let last = if self.last_key < 0 { args.len().saturating_sub(distance) } else { distance };

@@ -9,6 +9,7 @@ use super::input::Input;
 use super::tag::{self, Dialect};
 use super::value::{Context, ValueReader};
 use super::{Dropped, Error, Result, Sink, Value, check, skip};
+use crate::parse_integer;
 
 /// The size of a file's signature and version.
 pub const HEADER_BYTES: usize = 9;
@@ -62,6 +63,7 @@ pub struct FileReader<R> {
     input: Input<R>,
     version: u16,
     database: u64,
+    stream_database: u64,
     context: Context,
 }
 
@@ -70,12 +72,17 @@ impl<R: Read> FileReader<R> {
     pub fn new(source: R, now_ms: u64) -> Result<Self> {
         let mut input = Input::new(source, u64::MAX);
         let (dialect, version) = parse_header(&input.array::<HEADER_BYTES>()?).ok_or(Error::Signature)?;
-        Ok(Self { input, version, database: 0, context: Context::new(dialect, now_ms) })
+        Ok(Self { input, version, database: 0, stream_database: 0, context: Context::new(dialect, now_ms) })
     }
 
     /// The number of bytes read.
     pub fn offset(&self) -> u64 {
         self.input.offset
+    }
+
+    /// The database that was selected in the server's replication stream. It is known from the first record on.
+    pub fn stream_database(&self) -> u64 {
+        self.stream_database
     }
 
     /// The next record. `None` at the end of the file, if its checksum matches.
@@ -93,7 +100,12 @@ impl<R: Read> FileReader<R> {
                 tag::DATABASE_SIZES => input.skip_numbers(2)?,
                 tag::SLOT_SIZES => input.skip_numbers(3)?,
                 tag::FREQUENCY => drop(input.byte()?),
-                tag::PROPERTY => drop((input.string()?, input.string()?)),
+                tag::PROPERTY => {
+                    let (name, value) = (input.string()?, input.string()?);
+                    if name == "repl-stream-db" {
+                        self.stream_database = parse_integer(&value).map_or(0, |number| number.max(0).unsigned_abs());
+                    }
+                }
                 tag::MODULE_DATA => {
                     // The first value only says whether the record precedes or follows the keys.
                     if let (name, 2..) = skip::module(input)? {
