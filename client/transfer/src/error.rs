@@ -65,6 +65,11 @@ pub enum TransferError {
         "the import failed: {cause}; it copied {}, and some collections may be incomplete; {advice}", record_count(*records)
     )]
     Incomplete { cause: Box<Stop>, records: u64, advice: &'static str },
+    #[error(
+        "the import stopped following the source: {cause}; the cluster may differ from the source; correct the cause and import \
+         again, which leaves the keys that the source lacks unless you pass --delete-extra"
+    )]
+    Follow { cause: BoxError },
     #[error("connecting to {role} at {address} failed: {cause}")]
     Connect { role: &'static str, address: String, cause: BoxError },
     /// Options that do not fit each other, the file or the server.
@@ -112,6 +117,7 @@ impl TransferError {
             | Self::Lost { .. }
             | Self::Corrupt { .. }
             | Self::Incomplete { .. }
+            | Self::Follow { .. }
             | Self::Export { .. }
             | Self::Output { .. } => ErrorKind::Partial,
             Self::Interrupted { .. } => ErrorKind::Interrupted,

@@ -9,7 +9,7 @@ use clap::{ArgMatches, Args, FromArgMatches, ValueEnum, parser::ValueSource};
 use thermocline_transfer::TextEncoding;
 
 use super::RangeArguments;
-use crate::output::{decode_base64, parse_some_time};
+use crate::output::{decode_base64, parse_bytes, parse_some_time};
 
 /// `put`
 #[derive(Debug, Default, Args)]
@@ -104,12 +104,22 @@ pub struct RedisOptions {
     /// PEM file with the CA certificates of a rediss:// source
     #[arg(long, requires = "from", conflicts_with = "file", value_name = "FILE")]
     pub from_ca_file: Option<PathBuf>,
-    /// The cluster's Redis port, through which --from writes [default: that of the local cluster]
+    /// The cluster's Redis port, through which --from writes. With --follow, a comma-separated list gives ports to fail over to
+    /// [default: that of the local cluster]
     #[arg(long, requires = "from", conflicts_with = "file", value_name = "HOST:PORT")]
     pub to: Option<String>,
     /// The cluster's database for the one in the URL [default: the same number; with a prefix, 0]
     #[arg(long, requires = "from", conflicts_with = "file", value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(0..16))]
     pub to_database: Option<u8>,
+    /// Replicate the source's writes until Ctrl-C or SIGTERM, then apply its last ones and report whether the cluster equals it
+    #[arg(long, requires = "from", conflicts_with = "file")]
+    pub follow: bool,
+    /// With --follow, delete the keys under the prefix, in the imported databases, that the source does not have
+    #[arg(long, requires = "follow", conflicts_with = "file")]
+    pub delete_extra: bool,
+    /// With --follow, the room in the temporary directory for writes that are not applied yet [default: 16Gi]
+    #[arg(long, requires = "follow", conflicts_with = "file", value_parser = parse_spool_limit, value_name = "SIZE")]
+    pub spool_limit: Option<u64>,
 }
 
 /// `export`
@@ -260,6 +270,10 @@ fn parse_base64(text: &str) -> Result<Bytes, String> {
     decode_base64(text)
         .map(Bytes::from)
         .map_err(|error| format!("expected base64 (standard alphabet, padded): {error}"))
+}
+
+fn parse_spool_limit(text: &str) -> Result<u64, String> {
+    Some(parse_bytes(text)?).filter(|bytes| *bytes >= 1 << 20).ok_or_else(|| "expected at least 1Mi".to_owned())
 }
 
 fn parse_percent(text: &str) -> Result<f64, &'static str> {

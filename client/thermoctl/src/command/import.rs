@@ -1,5 +1,7 @@
 //! `import`: the arguments and the report for text files, RDB files and live Redis servers.
 
+mod follow;
+
 use std::{fs, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -15,7 +17,7 @@ use crate::{
     CommandError, ExitCode,
     args::{
         IMPORT_BATCH, IMPORT_CONCURRENCY, ImportArguments,
-        added::{AddedOptions, ImportOptions},
+        added::{AddedOptions, ImportOptions, RedisOptions},
     },
     context::{Context, typed_durability},
     home,
@@ -45,6 +47,7 @@ struct RedisReport {
 
 pub(super) async fn run(context: &Context, arguments: &ImportArguments, added: &AddedOptions) -> Ended {
     match &added.redis.from {
+        Some(url) if added.redis.follow => Box::pin(follow::run(context, arguments, added, url)).await,
         Some(url) => Box::pin(from_server(context, arguments, added, url)).await,
         None => Box::pin(from_file(context, arguments, &added.import)).await,
     }
@@ -118,14 +121,11 @@ async fn accepts_sorted(context: &Context) -> bool {
 }
 
 async fn from_server(context: &Context, arguments: &ImportArguments, added: &AddedOptions, url: &str) -> Ended {
-    let from = Server::source(url, added.redis.from_ca_file.as_deref(), std::env::var(PASSWORD_VARIABLE).ok())?;
-    let to = match &added.redis.to {
-        Some(address) => Server::target(address.clone(), &context.explicit_credentials()?)?,
-        None => Server::target(local_redis_port(context)?, context.credentials(&context.endpoints()?)?)?,
-    };
+    let (from, to) = servers(context, &added.redis, url)?;
     let ((ask, interrupt), progress) = (Interrupt::asked_by(), TransferBar::new(context.printer, None, false));
     let import = settings(arguments, &added.import, interrupt, &progress);
-    let live = LiveImport::connect(import.clone(), &from, &to, added.redis.to_database, context.global.timeout).await?;
+    let live =
+        LiveImport::connect(import.clone(), &from, &to[0], added.redis.to_database, context.global.timeout).await?;
     interrupt::forward(
         ask,
         || "finishing the keys in flight; press Ctrl-C again to exit now".to_owned(),
@@ -133,6 +133,17 @@ async fn from_server(context: &Context, arguments: &ImportArguments, added: &Add
     )?;
     let ((), seconds) = progress.time(Box::pin(live.run())).await?;
     report_redis(context, &import, seconds)
+}
+
+/// The source, and at least one Redis port of the cluster.
+fn servers(context: &Context, options: &RedisOptions, url: &str) -> Result<(Server, Vec<Server>), CommandError> {
+    let from = Server::source(url, options.from_ca_file.as_deref(), std::env::var(PASSWORD_VARIABLE).ok())?;
+    let (addresses, credentials) = match &options.to {
+        Some(list) => (list.split(',').map(str::to_owned).collect(), context.explicit_credentials()?),
+        None => (local_redis_ports(context)?, context.credentials(&context.endpoints()?)?.clone()),
+    };
+    let to = addresses.into_iter().map(|address| Server::target(address, &credentials));
+    Ok((from, to.collect::<Result<_, _>>()?))
 }
 
 fn settings(arguments: &ImportArguments, added: &ImportOptions, interrupt: Interrupt, bar: &TransferBar) -> Import {
@@ -160,21 +171,21 @@ fn report_redis(context: &Context, import: &Import, seconds: f64) -> Ended {
     Ok(if skipped + altered > 0 { ExitCode::Partial } else { ExitCode::Success })
 }
 
-fn local_redis_port(context: &Context) -> Result<String, CommandError> {
+fn local_redis_ports(context: &Context) -> Result<Vec<String>, CommandError> {
     let usage = |text: &str| CommandError::Usage(text.to_owned());
     if context.global.endpoints.is_some() {
         return Err(usage(
-            "--from writes through the cluster's Redis port: pass --to HOST:PORT instead of --endpoints",
+            "--from writes through the cluster's Redis port: pass --to HOST:PORT instead of --endpoints, or with --follow beside it",
         ));
     }
     let layout = Layout::new(home::state_directory(context.global.home.as_deref())?);
     let nodes = NodeAddresses::read(&layout).map_err(|source| CommandError::Read { path: layout.layers(), source })?;
-    let address = nodes
-        .iter()
-        .filter(|node| node.layer.is_active())
-        .find_map(|node| node.redis)
-        .map(|address| address.to_string());
-    address.ok_or_else(|| usage("the cluster has no Redis port; set spec.listeners.redis in its StorageCluster"))
+    let active = nodes.iter().filter(|node| node.layer.is_active());
+    let addresses: Vec<_> = active.filter_map(|node| Some(node.redis?.to_string())).collect();
+    if addresses.is_empty() {
+        return Err(usage("the cluster has no Redis port; set spec.listeners.redis in its StorageCluster"));
+    }
+    Ok(addresses)
 }
 
 fn check_rdb_options(arguments: &ImportArguments, added: &ImportOptions) -> Result<(), CommandError> {

@@ -42,6 +42,22 @@ impl TransferBar {
         Self { printer, bar: bar(&printer, total, counts_bytes), total, counts_bytes }
     }
 
+    /// One that shows only what [`show_status`](Self::show_status) is given.
+    pub(super) fn status_line(printer: Printer) -> Self {
+        let progress = Self::new(printer, None, false);
+        progress.bar.set_style(ProgressStyle::default_spinner());
+        progress
+    }
+
+    /// Without a terminal, the status is printed only if it is `logged`.
+    pub(super) fn show_status(&self, status: String, logged: bool) {
+        if logged && !self.printer.draws_progress() {
+            self.printer.warn(&status);
+        }
+        self.bar.set_message(status);
+        self.bar.tick();
+    }
+
     fn restart(&self, total: Option<u64>, bytes: bool) {
         match total {
             Some(total) => self.bar.set_length(total),

@@ -11,6 +11,7 @@ mod clocks;
 mod contents;
 mod counts;
 mod credentials;
+mod cutover;
 mod damage;
 mod demo;
 mod edge;

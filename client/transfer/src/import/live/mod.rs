@@ -1,6 +1,8 @@
 //! A live Redis server as a source. Its databases and function libraries are copied through the cluster's Redis port.
 
+mod changes;
 mod copy;
+pub mod follow;
 mod inventory;
 mod scan;
 mod server;
@@ -13,7 +15,7 @@ use redis::pipe;
 use thermocline_structures::{keys::DATABASES, rdb};
 
 pub use self::server::Server;
-use self::{copy::Copier, inventory::Inventory, server::Connection};
+use self::{changes::Changes, copy::Copier, inventory::Inventory, server::Connection};
 use super::{pipeline::Import, redis_keys::checked_database};
 use crate::{
     error::{Failure, Stop, TransferError},
@@ -40,6 +42,28 @@ fn selection(from: Option<u64>, to: Option<u8>, prefix: &Bytes) -> Result<Option
         (Some(from), None) => checked_database(from)
             .map(|to| Some((from, to)))
             .map_err(|reason| TransferError::Usage(format!("{reason}; choose one with --to-database"))),
+    }
+}
+
+fn warn_of_layout(tally: &Tally, is_cluster_node: bool, selected: Option<(u64, u8)>, to_database: Option<u8>) {
+    if is_cluster_node {
+        tally.warn("the source is one node of a Redis Cluster; import from each primary");
+    }
+    if let (Some((_, to @ 1..)), None) = (selected, to_database) {
+        tally.warn(&format!(
+            "the keys go into database {to}, which gRPC clients cannot read; use --to-database 0 for them, \
+             or --to-database {to} to silence this warning"
+        ));
+    }
+}
+
+fn warn_of_unselected(tally: &Tally, inventory: &Inventory, selected: u64) {
+    const ADVICE: &str = "a URL without a database copies everything";
+    for other in inventory.databases.iter().filter(|other| **other != selected) {
+        tally.warn(&format!("database {other} also has keys; {ADVICE}"));
+    }
+    if inventory.has_libraries {
+        tally.warn(&format!("the source also has function libraries; {ADVICE}"));
     }
 }
 
@@ -91,25 +115,31 @@ impl LiveImport {
             let (source, target) = (from.connect(timeout).await?, to.connect(write_timeout).await?);
             copiers.push(Copier { source, target, import: import.clone(), counts_field_ttls });
         }
-        if inventory.is_cluster_node {
-            import.tally.warn("the source is one node of a Redis Cluster; import from each primary");
-        }
-        if let (Some((_, to @ 1..)), None) = (selected, to_database) {
-            import.tally.warn(&format!(
-                "the keys go into database {to}, which gRPC clients cannot read; use --to-database 0 for them, \
-             or --to-database {to} to silence this warning"
-            ));
-        }
+        warn_of_layout(&import.tally, inventory.is_cluster_node, selected, to_database);
         Ok(Self { import, source, target, copiers: copiers.into(), inventory, selected })
     }
 
     /// Copies the keys. An interruption is no error.
     pub async fn run(self) -> Result<(), TransferError> {
+        let before = self.changes().await;
         let copied = match self.selected {
             Some((from, to)) => self.copy_selected(from, to).await,
             None => self.copy_server().await,
         };
-        copied.map_err(|cause| self.import.incomplete(cause))
+        copied.map_err(|cause| self.import.incomplete(cause))?;
+        let finding = match before.zip(self.changes().await).and_then(|(before, after)| after.has_grown_since(before)) {
+            Some(false) => return Ok(()),
+            Some(true) => "the source took writes during the copy",
+            None => "the source does not show whether it took writes during the copy",
+        };
+        self.import
+            .tally
+            .warn(&format!("{finding}, so keys may be stale or missing; stop its writers, or use --follow"));
+        Ok(())
+    }
+
+    async fn changes(&self) -> Option<Changes> {
+        Changes::parse(&self.source.info().await.ok()?)
     }
 
     async fn copy_server(&self) -> Result<(), Stop> {
@@ -129,13 +159,7 @@ impl LiveImport {
     }
 
     async fn copy_selected(&self, from: u64, to: u8) -> Result<(), Stop> {
-        const ADVICE: &str = "a URL without a database copies everything";
-        for other in self.inventory.databases.iter().filter(|other| **other != from) {
-            self.import.tally.warn(&format!("database {other} also has keys; {ADVICE}"));
-        }
-        if self.inventory.has_libraries {
-            self.import.tally.warn(&format!("the source also has function libraries; {ADVICE}"));
-        }
+        warn_of_unselected(&self.import.tally, &self.inventory, from);
         scan::copy_database(&self.import, &self.source, &self.copiers, from, to).await
     }
 

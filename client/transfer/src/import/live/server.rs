@@ -1,11 +1,11 @@
 //! Connections to the source and to the cluster's Redis port.
 
-use std::{path::Path, time::Duration};
+use std::{io, path::Path, time::Duration};
 
 use parking_lot::Mutex;
 use redis::{
     AsyncConnectionConfig, ConnectionAddr, FromRedisValue, IntoConnectionInfo, ParsingError, Pipeline, ProtocolVersion,
-    RedisConnectionInfo, RedisError, aio::MultiplexedConnection,
+    RedisConnectionInfo, RedisError, Value, aio::MultiplexedConnection,
 };
 use thermocline_backup::chain;
 use thermocline_client::{Credentials, Dialer};
@@ -18,6 +18,13 @@ use crate::error::{BoxError, Failure, TransferError};
 
 const SOURCE: &str = "the source";
 const CLUSTER: &str = "the cluster";
+
+pub(super) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
+
+/// A connection with or without TLS.
+pub(super) type Socket = Box<dyn Duplex>;
 
 /// The address and credentials of a Redis port.
 pub struct Server {
@@ -76,30 +83,30 @@ impl Server {
         Ok(Self { role, dialer: credentials.dialer(&address).map_err(unusable)?, address, settings, database: None })
     }
 
+    pub(super) async fn open(&self) -> io::Result<Socket> {
+        let stream = TcpStream::connect(&self.address).await?;
+        stream.set_nodelay(true)?;
+        if self.dialer.uses_tls() { Ok(Box::new(self.dialer.start_tls(stream).await?)) } else { Ok(Box::new(stream)) }
+    }
+
+    /// The command that logs in, if there is a password.
+    pub(super) fn login(&self) -> Option<redis::Cmd> {
+        let mut command = redis::cmd("AUTH");
+        command.arg(self.settings.username()).arg(self.settings.password()?);
+        Some(command)
+    }
+
     /// Connects and logs in. `timeout` also applies to each request.
     pub(super) async fn connect(&self, timeout: Duration) -> Result<Connection, TransferError> {
-        let connecting = Box::pin(async {
-            let stream = TcpStream::connect(&self.address).await?;
-            stream.set_nodelay(true)?;
-            if self.dialer.uses_tls() {
-                self.log_in(self.dialer.start_tls(stream).await?, timeout).await
-            } else {
-                self.log_in(stream, timeout).await
-            }
-        });
+        let connecting = Box::pin(async { self.log_in(self.open().await?, timeout).await });
         let failed = |cause: BoxError| TransferError::Connect { role: self.role, address: self.address.clone(), cause };
         let connected = tokio::time::timeout(timeout, connecting).await.map_err(|error| failed(error.into()))?;
         connected.map_err(|error| failed(error.into()))
     }
 
-    async fn log_in(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        timeout: Duration,
-    ) -> Result<Connection, RedisError> {
+    async fn log_in(&self, socket: Socket, timeout: Duration) -> Result<Connection, RedisError> {
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(timeout));
-        let (mut inner, driver) =
-            MultiplexedConnection::new_with_config(&self.settings, Box::new(stream), config).await?;
+        let (mut inner, driver) = MultiplexedConnection::new_with_config(&self.settings, socket, config).await?;
         tokio::spawn(driver);
         // Reveals a missing password. A user who may only read keys cannot PING, which is fine.
         match redis::cmd("PING").exec_async(&mut inner).await {
@@ -144,6 +151,12 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) async fn query<T: FromRedisValue>(&self, commands: &Pipeline) -> Result<T, Failure> {
         commands.query_async(&mut self.inner.clone()).await.map_err(|source| Failure { role: self.role, source })
+    }
+
+    /// The reply to each command. Error replies are values.
+    pub(super) async fn replies(&self, commands: &Pipeline) -> Result<Vec<Value>, Failure> {
+        let sent = self.inner.clone().send_packed_commands(commands, 0, commands.len()).await;
+        sent.map_err(|source| Failure { role: self.role, source })
     }
 
     /// Sends `SELECT` only for a change, because proxies and restricted users may lack it.

@@ -1,8 +1,10 @@
 //! An RDB file as a source. It yields stored keys for gRPC, so the cluster needs no Redis listener.
 
 mod libraries;
+mod replica;
 
 use std::{
+    fs::File,
     io::{BufReader, Read},
     sync::Arc,
 };
@@ -17,6 +19,7 @@ use thermocline_structures::{
 };
 
 use self::libraries::PendingLibraries;
+pub(super) use self::replica::{Loaded, Replica};
 use super::{
     pipeline::{Entry, Import, Source},
     records::{Content, write_batch},
@@ -43,24 +46,41 @@ pub fn verify_rdb(import: &Import, input: Input) -> Result<(), TransferError> {
 
 /// Writes the keys and function libraries of the file. An interruption is no error.
 pub async fn import_rdb(import: &Import, input: Input, client: Client) -> Result<(), TransferError> {
-    match Box::pin(copy(import, input, client)).await {
+    let now_ms = (import.clock)();
+    let copied = async { copy(import, Reader::open(import, input, now_ms)?, client, now_ms, None).await.map(drop) };
+    match Box::pin(copied).await {
         Err(Stop::Rdb { .. }) if import.interrupt.asked() => Ok(()),
         copied => copied.map_err(|cause| import.incomplete(cause)),
     }
 }
 
-async fn copy(import: &Import, input: Input, client: Client) -> Result<(), Stop> {
+/// Writes the keys of a primary's snapshot. Returns the database in which its replication stream starts.
+pub(super) async fn load_snapshot(
+    import: &Import,
+    file: File,
+    client: Client,
+    replica: &mut dyn Replica,
+) -> Result<u64, Stop> {
+    copy(import, Reader::new(import, Box::new(file), SourcePosition::default(), 0)?, client, 0, Some(replica)).await
+}
+
+async fn copy(
+    import: &Import,
+    reader: Reader<'_>,
+    client: Client,
+    now_ms: u64,
+    replica: Option<&mut (dyn Replica + '_)>,
+) -> Result<u64, Stop> {
     // Stopping at an unknown outcome would protect no key, because the next run writes all of them again.
     let sink = Arc::new(StoreSink::new(client.clone(), import.patience, import.interrupt.clone()).sole_writer().bulk());
-    let now_ms = (import.clock)();
-    let (reader, libraries) = (Reader::open(import, input, now_ms)?, PendingLibraries::new(client, &import.tally));
-    let mut source = RdbSource { import, reader, sink: &sink, libraries, now_ms, expired: 0 };
+    let (libraries, replica) = (PendingLibraries::new(client, &import.tally), replica.map(|replica| replica as _));
+    let mut source = RdbSource { import, reader, sink: &sink, libraries, replica, now_ms, expired: 0 };
     import.copy(&mut source, Arc::clone(&sink)).await?;
     source.libraries.store().await;
     if source.expired > 0 {
         import.tally.warn(&format!("keys that have expired, and were left out: {}", source.expired));
     }
-    Ok(())
+    Ok(source.reader.file.stream_database())
 }
 
 /// Reports its progress, ends at an interruption, and adds the offset to errors.
@@ -72,7 +92,11 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn open(import: &'a Import, Input { content, position, .. }: Input, now_ms: u64) -> Result<Self, Stop> {
-        let file = FileReader::new(BufReader::new(content.into_bytes()), now_ms);
+        Self::new(import, content.into_bytes(), position, now_ms)
+    }
+
+    fn new(import: &'a Import, bytes: Box<dyn Read>, position: SourcePosition, now_ms: u64) -> Result<Self, Stop> {
+        let file = FileReader::new(BufReader::new(bytes), now_ms);
         Ok(Self { import, file: file.map_err(|source| Stop::Rdb { offset: 0, source })?, position })
     }
 
@@ -90,6 +114,7 @@ struct RdbSource<'a> {
     reader: Reader<'a>,
     sink: &'a StoreSink,
     libraries: PendingLibraries<'a>,
+    replica: Option<&'a mut dyn Replica>,
     now_ms: u64,
     expired: u64,
 }
@@ -99,14 +124,28 @@ impl Source for RdbSource<'_> {
 
     async fn next_entry(&mut self) -> Result<Option<Entry<Content>>, Stop> {
         loop {
-            let mut elements = None;
+            let (mut elements, mut deadlines) = (None, Vec::new());
+            let earliest_ms = self.replica.as_ref().map_or(0, |replica| replica.earliest_deadline_ms());
             match self.reader.next(&mut |_, element| Ok(spool(&mut elements, element)?))? {
-                Some(Record::Key(key)) => {
+                Some(Record::Key(mut key)) => {
+                    if let Some(replica) = &self.replica {
+                        let Some(database) = replica.database(key.database) else { continue };
+                        deadlines.extend(key.expires_at_ms.map(|at_ms| (None, at_ms.max(1))));
+                        (key.database, key.expires_at_ms) =
+                            (database, key.expires_at_ms.map(|at_ms| at_ms.max(earliest_ms)));
+                    }
+                    let database = checked_database(key.database);
                     let Some((name, content)) = self.convert(key, elements)? else { continue };
+                    if let (Some(replica), Ok(database)) = (&mut self.replica, database) {
+                        replica.record(Loaded { database, name: name.clone(), deadlines, earliest_ms });
+                    }
                     self.write_name(name, content.head()).await?;
                     return Ok(Some(content.into_entry()));
                 }
-                Some(Record::Library(source)) => self.libraries.push(source),
+                Some(Record::Library(source)) => match &mut self.replica {
+                    Some(replica) => replica.add_library(source),
+                    None => self.libraries.push(source),
+                },
                 Some(Record::ModuleData(name)) => {
                     self.import.tally.skip(format_args!("the global data of {name}"), "modules are not supported");
                 }

@@ -1,6 +1,6 @@
 //! Redis data structures against a real Valkey.
 
-mod compare;
+pub(crate) mod compare;
 pub(crate) mod connection;
 mod generator;
 mod import;

@@ -1,0 +1,221 @@
+//! Data of all types, writers that change it, and a comparison of all of it.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use crate::structures::compare::Pair;
+use crate::structures::connection::{Command, Connection, command};
+
+/// Each is a shard.
+pub const PREFIXES: [&str; 3] = ["a", "m", "z"];
+pub const LIBRARY: &str =
+    "#!lua name=lib\nredis.register_function('bump', function(keys) return redis.call('incr', keys[1]) end)";
+const DATABASES: [u8; 3] = [0, 1, 15];
+/// The writers use this many keys of each type, prefix and database.
+const HOT_KEYS: usize = 4;
+/// No TTL of a writer is between this and an hour.
+const SHORT_TTL: Duration = Duration::from_millis(300);
+
+/// `XINFO GROUPS` without the lag, which is derived: Valkey's also counts the entries that were trimmed unread.
+const GROUP_STATE: &str = "EVAL return{unpack(redis.call('xinfo','groups',KEYS[1])[1]or{},1,10)} 1 @";
+
+/// `@` is a prefix, `#` selects a hot key, `%` is a digit, and `|` separates commands.
+const WRITES: &[&str] = &[
+    "INCR @:counter:#",
+    "INCRBYFLOAT @:float:# 0.%",
+    "APPEND @:text:# %",
+    "SET @:string:# % EX 9000%",
+    "SET @:string:# % NX GET",
+    "SET @:string:# % IFEQ %",
+    "MSET @:string:# % @:string:# %",
+    "MSETEX 2 @:string:# % @:string:# % EX 90000",
+    "GETDEL @:string:#",
+    "COPY @:string:# @:string:# DB 1 REPLACE",
+    "SET @:brief:# % PX 2%0",
+    "INCR @:brief:#",
+    "PERSIST @:brief:#",
+    "EXPIRE @:brief:# 90000 GT",
+    "RENAME @:brief:# @:brief:#",
+    "MOVE @:brief:# 15",
+    "SETBIT @:bits:# %%% 1",
+    "BITOP XOR @:bits:# @:bits:# @:bits:#",
+    "PFADD @:hll:# %%",
+    "PFCOUNT @:hll:#",
+    "HINCRBY @:hash:# f% %",
+    "HSET @:hash:# f% % f% %",
+    "HDEL @:hash:# f%",
+    "RPUSH @:list:# %% %%",
+    "LMOVE @:list:# @:list:# LEFT RIGHT",
+    "LPOP @:list:#",
+    "SORT @:set:# BY @:counter:* STORE @:sorted:#",
+    "SADD @:set:# % %%",
+    "SPOP @:set:#",
+    "SUNIONSTORE @:union:# @:set:# @:set:#",
+    "ZINCRBY @:zset:# 1.5 m%",
+    "ZPOPMIN @:zset:#",
+    "GEOADD @:geo:# %.5 %.5 m%",
+    "XADD @:stream:# MAXLEN ~ 5 LIMIT 200 * f %",
+    "XREADGROUP GROUP g ada COUNT 2 STREAMS @:stream:# >",
+    "XAUTOCLAIM @:stream:# g bob 0 0 COUNT 1",
+    "EVAL redis.call('xack',KEYS[1],'g',redis.call('xpending',KEYS[1],'g')[2]or'0') 1 @:stream:#",
+    "EVAL redis.call('incr',KEYS[1]);redis.call('rpush',KEYS[2],redis.call('time')[2]) 2 @:counter:# @:list:#",
+    "FCALL bump 1 @:counter:#",
+    "MULTI|DECR @:counter:#|INCR @:counter:#|RPUSH @:list:# %|EXEC",
+];
+
+pub fn run(source: &mut Connection, lines: &[&str]) -> Result<()> {
+    write(source, &lines.iter().copied().map(command).collect::<Vec<_>>())
+}
+
+fn write(source: &mut Connection, commands: &[Command]) -> Result<()> {
+    let error = source.pipeline(commands)?.into_iter().find(|reply| reply.tag == '-');
+    ensure!(error.is_none(), "{error:?}");
+    Ok(())
+}
+
+pub fn load_library(source: &mut Connection) -> Result<()> {
+    write(source, &[vec!["FUNCTION".into(), "LOAD".into(), LIBRARY.into()]])
+}
+
+/// Writes about `mebibytes` of values that do not compress. A few collections of each type are large.
+pub fn fill(source: &mut Connection, mebibytes: usize, seed: u64) -> Result<()> {
+    const VALUE_BYTES: usize = 500;
+    let (mut random, mut values, mut index) = (ChaCha8Rng::seed_from_u64(seed), 0, 0);
+    load_library(source)?;
+    while values * VALUE_BYTES < mebibytes << 20 || index < HOT_KEYS * PREFIXES.len() * DATABASES.len() {
+        let (prefix, number, length) = (PREFIXES[index % 3], index / 9, if index % 1000 == 0 { 2500 } else { 4 });
+        let mut writes = vec![command(&format!("SELECT {}", DATABASES[index / 3 % 3]))];
+        let mut add = |line: String| {
+            let value: Vec<u8> = (0..VALUE_BYTES / 4).flat_map(|_| random.random::<[u8; 4]>()).collect();
+            values += 1;
+            writes.push([command(&line), vec![value.into()]].concat());
+        };
+        for element in 0..length {
+            add(format!("SET {prefix}:string:{number}-{element}"));
+            add(format!("HSET {prefix}:hash:{number} g{element}"));
+            add(format!("RPUSH {prefix}:list:{number}"));
+            add(format!("SADD {prefix}:members:{number}"));
+            add(format!("ZADD {prefix}:zset:{number} {element}.25"));
+            add(format!("XADD {prefix}:stream:{number} * f"));
+        }
+        writes.extend(
+            [
+                format!("XGROUP CREATE {prefix}:stream:{number} g 0"),
+                format!("XGROUP CREATECONSUMER {prefix}:stream:{number} g bob"),
+                format!("XREADGROUP GROUP g ada COUNT 2 STREAMS {prefix}:stream:{number} >"),
+                format!("EXPIRE {prefix}:string:{number}-0 90000"),
+                format!("EXPIRE {prefix}:members:{number} 90000"),
+            ]
+            .map(|line| command(&line)),
+        );
+        write(source, &writes)?;
+        index += 1;
+    }
+    run(source, &["SELECT 0"])
+}
+
+/// A thread that writes at a pace that an unoptimised cluster can follow.
+pub struct Writer {
+    is_stopped: Arc<AtomicBool>,
+    thread: JoinHandle<Result<usize>>,
+}
+
+impl Writer {
+    pub fn random(source: SocketAddr, seed: u64) -> Result<Self> {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        Self::start(source, Duration::from_millis(4), move || {
+            let select = format!("SELECT {}|", DATABASES[random.random_range(0..DATABASES.len())]);
+            let template = WRITES[random.random_range(0..WRITES.len())];
+            let expand = |symbol| match symbol {
+                '@' => PREFIXES[random.random_range(0..PREFIXES.len())].to_owned(),
+                '#' => random.random_range(0..HOT_KEYS).to_string(),
+                '%' => random.random_range(0..10).to_string(),
+                other => other.to_string(),
+            };
+            (select + &template.chars().map(expand).collect::<String>()).split('|').map(command).collect()
+        })
+    }
+
+    pub fn start(
+        source: SocketAddr,
+        pause: Duration,
+        mut next: impl FnMut() -> Vec<Command> + Send + 'static,
+    ) -> Result<Self> {
+        let (mut connection, is_stopped) = (Connection::open(source)?, Arc::new(AtomicBool::new(false)));
+        let stop = Arc::clone(&is_stopped);
+        let thread = thread::spawn(move || {
+            let mut accepted = 0;
+            while !stop.load(Ordering::Relaxed) {
+                accepted += usize::from(connection.pipeline(&next())?.iter().all(|reply| reply.tag != '-'));
+                thread::sleep(pause);
+            }
+            Ok(accepted)
+        });
+        Ok(Self { is_stopped, thread })
+    }
+
+    /// Returns the number of requests without an error, once the short TTLs have passed.
+    pub fn stop(self) -> Result<usize> {
+        self.is_stopped.store(true, Ordering::Relaxed);
+        let accepted = self.thread.join().unwrap();
+        thread::sleep(SHORT_TTL);
+        accepted
+    }
+}
+
+pub fn keys(server: &mut Connection) -> Result<BTreeSet<Bytes>> {
+    let (mut keys, mut cursor) = (BTreeSet::new(), "0".to_owned());
+    loop {
+        let mut page = server.call(&format!("SCAN {cursor} COUNT 1000"))?;
+        ensure!(page.items.len() == 2, "{page:?}");
+        keys.extend(page.items.remove(1).items.into_iter().map(|key| Bytes::from(key.text)));
+        cursor = String::from_utf8(page.items.remove(0).text)?;
+        if cursor == "0" {
+            return Ok(keys);
+        }
+    }
+}
+
+/// Compares the keys, values, deadlines and libraries of two servers, and returns the number of keys.
+pub fn assert_equal(source: SocketAddr, copy: SocketAddr) -> Result<usize> {
+    let (mut pair, mut total) = (Pair { valkey: Connection::open(source)?, ours: Connection::open(copy)? }, 0);
+    pair.compare(&[command("FUNCTION LIST WITHCODE")])?;
+    for database in 0..16 {
+        pair.compare(&[command(&format!("SELECT {database}"))])?;
+        let (expected, actual) = (keys(&mut pair.valkey)?, keys(&mut pair.ours)?);
+        let different: Vec<_> = expected.symmetric_difference(&actual).take(10).collect();
+        ensure!(different.is_empty(), "in database {database}, only one server has {different:?}");
+        total += expected.len();
+        for keys in Vec::from_iter(expected).chunks(100) {
+            let types: Vec<_> = keys.iter().map(|key| vec!["TYPE".into(), key.clone()]).collect();
+            let types = pair.valkey.pipeline(&types)?;
+            pair.compare(&keys.iter().zip(types).flat_map(|(key, of)| reads(key, &of.text)).collect::<Vec<_>>())?;
+        }
+    }
+    Ok(total)
+}
+
+fn reads(key: &Bytes, of: &[u8]) -> Vec<Command> {
+    let lines: &[&str] = match of {
+        // The bytes include a cache.
+        b"string" if key.windows(5).any(|part| part == b":hll:") => &["PFCOUNT @"],
+        b"string" => &["GET @"],
+        b"hash" => &["HGETALL @"],
+        b"list" => &["LRANGE @ 0 -1"],
+        b"set" => &["SMEMBERS @"],
+        b"zset" => &["ZRANGE @ 0 -1 WITHSCORES"],
+        _ => &["XRANGE @ - +", GROUP_STATE, "XPENDING @ g"],
+    };
+    let with_key =
+        |line: &&str| command(line).into_iter().map(|word| if word == "@" { key.clone() } else { word }).collect();
+    lines.iter().chain(&["PEXPIRETIME @"]).map(with_key).collect()
+}
