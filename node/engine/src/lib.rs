@@ -82,6 +82,8 @@ pub use aside::give_way;
 pub use batch::{Batch, Condition, Mutation, RecordChange, WriteOutcome};
 pub use cancel::Cancel;
 pub use descriptors::{TableFileLimits, is_out_of_descriptors};
+#[doc(hidden)]
+pub use engine::Fill;
 pub use engine::{
     BulkLoad, BulkMode, CopyReport, Engine, Explanation, HeatReport, MoveRequest, OpenError, Same, Savepoint,
     Transaction, is_in_use,
@@ -100,7 +102,7 @@ pub use loss::Loss;
 pub use mover::{HintCursor, HintDeltas, HintSource, HintValues, HintsLeft, MoveStep, Moved};
 pub use options::{Durability, EngineOptions};
 #[doc(hidden)]
-pub use placement::{TierRule, TierRuleState};
+pub use placement::{ReadCount, ReadCounts, TierRule, TierRuleState};
 pub use quarantine::LostRange;
 pub use range::KeyRange;
 #[doc(hidden)]

@@ -6,6 +6,7 @@
 mod api;
 mod background;
 mod bulk;
+mod cache_api;
 mod checkpoint;
 mod devices;
 mod forecast;
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 
 pub use api::{CopyReport, Explanation, HeatReport, MoveRequest};
 pub use bulk::{BulkLoad, BulkMode};
+pub use cache_api::Fill;
 pub use open::is_in_use;
 pub use open_error::{OpenError, Same};
 pub use transaction::{Savepoint, Transaction};

@@ -101,6 +101,7 @@ impl Heat {
     pub(crate) fn record_write(&self, key: &[u8], bytes: usize) {
         self.recorder.record_write(key, bytes);
         self.placement.written(key);
+        self.placement.read_counts.record_write(key.len() + bytes);
     }
 
     /// Returns whether to promote the record. `is_below`: the row cache got it from a slower tier.
@@ -112,6 +113,7 @@ impl Heat {
     /// Also queues the record for promotion if a faster tier admits it.
     pub(crate) fn record_tier_read(&self, key: &[u8], read: TierRead<&Bytes>) {
         self.sample_read(key, read.value.len(), read.tier);
+        self.placement.read_counts.record(key, read.attributes.record_type);
         self.placement.read(key, read);
     }
 

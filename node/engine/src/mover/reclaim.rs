@@ -259,6 +259,17 @@ impl<'a> Reclaimer<'a> {
         Ok(!self.skipped && !self.lacked_space)
     }
 
+    /// An eager pass that also compacts the slowest tier, where earlier deletes may have moved. Returns whether it was complete.
+    pub(crate) fn run_thoroughly(mut self, ranges: &[KeyRange]) -> Result<bool> {
+        self.is_eager = true;
+        let slowest = self.mover.storage.tiers.len() - 1;
+        (0..slowest).try_for_each(|tier| self.walk(tier, ranges))?;
+        if !self.skipped {
+            ranges.iter().try_for_each(|range| self.compact(slowest, range, BottommostLevelCompaction::Skip))?;
+        }
+        Ok(!self.skipped && !self.lacked_space)
+    }
+
     fn walk(&mut self, tier: usize, ranges: &[KeyRange]) -> Result<()> {
         let mover = self.mover;
         let clock = &*mover.storage.environment.clock;

@@ -11,6 +11,7 @@
 //! - [`queue`]: admitted records on their way to the promoter. [`hints`]: a leader's hot keys on their way to a follower.
 //! - [`hot_keys`]: the keys that became hot since the last hints.
 //! - [`tier_rules`]: key ranges whose tiers are bounded, whatever their heat.
+//! - [`read_counts`]: counts across all tiers. They place nothing, and tell a cache which keys to delete.
 
 mod admission;
 mod eviction;
@@ -21,6 +22,7 @@ mod hot_keys;
 mod inflow;
 mod occupancy;
 mod queue;
+mod read_counts;
 mod reuse;
 mod rule;
 mod scanned;
@@ -44,6 +46,7 @@ pub(crate) use hot_keys::{HOT_FROM, HotKey, HotKeys};
 pub(crate) use inflow::Inflow;
 pub(crate) use occupancy::{Occupancy, WritePace};
 pub(crate) use queue::{Admitted, PromotionQueue, TierRead};
+pub use read_counts::{ReadCount, ReadCounts};
 pub(crate) use rule::Rule;
 pub(crate) use scanned::ScannedKeys;
 pub(crate) use sketch::MAX_COUNT;
@@ -69,6 +72,7 @@ pub(crate) struct Placement {
     pub(crate) queue: PromotionQueue,
     pub(crate) hot_keys: HotKeys,
     pub(crate) rules: TierRules,
+    pub(crate) read_counts: ReadCounts,
 }
 
 pub(crate) fn hash(key: &[u8]) -> u64 {
@@ -92,6 +96,7 @@ impl Placement {
             queue: PromotionQueue::new(queue_bytes as usize),
             hot_keys: HotKeys::new(queue_bytes as usize),
             rules: TierRules::default(),
+            read_counts: ReadCounts::new(memory_bytes),
         }
     }
 
@@ -219,6 +224,6 @@ impl Placement {
 
     /// The memory of the sketches.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.filters.iter().map(Filter::memory_bytes).sum()
+        self.filters.iter().map(Filter::memory_bytes).sum::<u64>() + self.read_counts.memory_bytes()
     }
 }

@@ -111,6 +111,7 @@ impl Reader {
     fn serve_cached(&self, key: &[u8]) -> Option<Record> {
         let row = self.row_cache.get(key)?;
         self.row_cache.count_hit();
+        self.placer.heat.placement.read_counts.record(key, row.attributes.record_type);
         if self.placer.heat.record_cached_read(key, row.value.len(), row.slower_source().is_some()) {
             self.offer_cached(key);
         }

@@ -214,6 +214,7 @@ impl<'a> Snapshot<'a> {
         let mut heat = self.reader.placer.heat.begin_scan();
         for ((key, record), tier) in &records {
             heat.record(key, record.value.len(), *tier);
+            self.reader.placer.heat.placement.read_counts.record(key, record.value.attributes().record_type);
         }
         Ok(Probe::Ready(records.into_iter().map(|(record, _)| record).collect()))
     }
@@ -412,6 +413,12 @@ impl Iterator for Scan<'_> {
                     self.left -= 1;
                     if let Some(heat) = &mut self.heat {
                         heat.record(&key, record.value.len(), tier);
+                        self.reader
+                            .placer
+                            .heat
+                            .placement
+                            .read_counts
+                            .record(&key, record.value.attributes().record_type);
                     }
                     return Some(Ok((key, record)));
                 }

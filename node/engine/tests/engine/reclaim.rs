@@ -61,6 +61,26 @@ fn a_few_scattered_deletes_do_not_rewrite_a_slow_tier() {
 }
 
 #[test]
+fn a_thorough_pass_frees_a_few_scattered_deletes_in_any_number_of_tiers() {
+    for sizes in [&SIZES[..1], &SIZES] {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = sized::open_still(directory.path(), sizes);
+        fill(&engine, hashed, 0..4000);
+        if sizes.len() > 1 {
+            move_all(&engine, "cold");
+        }
+        let reclaimed = || engine.reclaim_thoroughly(&[KeyRange::all()]).unwrap().then(|| engine.fill().used_bytes);
+        let (before, snapshot) = (reclaimed().unwrap(), engine.snapshot().unwrap());
+        (0..200).for_each(|number| _ = engine.delete(&hashed(number), Durability::Wal).unwrap());
+        assert!(engine.has_snapshot_before(engine.sequence_number()));
+        drop(snapshot);
+        assert!(!engine.has_snapshot_before(engine.sequence_number()));
+        let after = reclaimed().unwrap();
+        assert!(after + 180_000 < before, "{before} bytes became {after} in {sizes:?}");
+    }
+}
+
+#[test]
 fn a_few_deletes_in_an_expedited_range_free_their_space_under_writes() {
     let directory = tempfile::tempdir().unwrap();
     let engine = sized::open(directory.path(), &SIZES);
