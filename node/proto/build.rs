@@ -27,6 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "thermocline/authority/v1/authority.proto",
         "thermocline/authority/v1/peers.proto",
         "thermocline/replica/v1/collect.proto",
+        "thermocline/replica/v1/eviction.proto",
         "thermocline/replica/v1/feed.proto",
         "thermocline/replica/v1/fitness.proto",
         "thermocline/replica/v1/log.proto",

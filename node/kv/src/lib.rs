@@ -59,6 +59,7 @@ mod tick;
 pub mod value_sizes;
 pub mod visibility;
 mod workers;
+pub mod write_gate;
 
 pub use context::{Api, Context};
 pub use coordinator::Isolation;

@@ -344,6 +344,16 @@ impl Store {
         self.for_records(Kind::Reclaim, without_values(records)).await
     }
 
+    /// Deletes the keys of one shard that still have these versions, and for which its leader counts at most `max_reads`. Returns
+    /// them in ascending order. The cluster must [run version 3](Self::runs_v3_programs).
+    pub async fn evict(&self, records: Vec<(Bytes, u64)>, max_reads: u8) -> Result<Vec<Bytes>> {
+        let evict = wire::Evict { records: without_values(records), max_reads: max_reads.into() };
+        match self.dispatcher.execute(operation::new(Kind::Evict(evict), None)).await {
+            Ok(Outcome::Page(page)) => Ok(page.records.into_iter().map(|record| record.key).collect()),
+            other => Err(failure_of(other)),
+        }
+    }
+
     /// Replaces the values that still have these versions with stubs. The archive must hold them.
     pub async fn archive(&self, records: Vec<(Bytes, u64)>) -> Result<()> {
         self.for_records(Kind::Archive, without_values(records)).await

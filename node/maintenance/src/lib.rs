@@ -11,6 +11,7 @@
 pub mod clocks;
 pub mod disks;
 pub mod expiry;
+pub mod key_eviction;
 pub mod recovery;
 pub mod scrub;
 pub mod shard_changes;

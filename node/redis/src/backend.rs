@@ -247,6 +247,12 @@ pub trait Host: Send + Sync {
     /// Records commands that ran together. `kind` is `read`, `write` or `other`.
     fn observe(&self, kind: &'static str, commands: usize, took: Duration);
 
+    /// The value of `maxmemory-policy`.
+    #[doc(hidden)]
+    fn eviction_policy(&self) -> &'static str {
+        "noeviction"
+    }
+
     /// The node's slow log, if it has one.
     #[doc(hidden)]
     fn slow_log(&self) -> Option<&dyn SlowLog> {

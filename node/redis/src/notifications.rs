@@ -116,6 +116,18 @@ impl Frontend {
         self.publish_all(messages.collect()).await;
     }
 
+    /// Counts the stored keys that this node has evicted, and publishes their `evicted` events.
+    #[doc(hidden)]
+    pub async fn evicted(self: &Arc<Self>, keys: &[Bytes]) {
+        self.statistics.evicted_keys.add(keys.len());
+        let events = self.loaded_events().await;
+        let messages = keys.iter().flat_map(|key| match keys::listed(key) {
+            Listed::Name(database, name) => events::evicted(events, database, &name),
+            _ => Vec::new(),
+        });
+        self.publish_all(messages.collect()).await;
+    }
+
     async fn publish_all(&self, publications: Vec<Publication>) {
         let mut messages = Vec::with_capacity(publications.len());
         for Publication { channel, payload, sharded } in publications {

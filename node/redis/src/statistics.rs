@@ -67,6 +67,7 @@ pub struct Statistics {
     pub(crate) connections: Counter,
     pub(crate) hits: Counter,
     pub(crate) misses: Counter,
+    pub(crate) evicted_keys: Counter,
     /// In the order of the command table.
     pub(crate) commands: Vec<CommandStatistics>,
     errors: [Counter; ERROR_CODES.len()],
@@ -93,7 +94,7 @@ impl Statistics {
         let by_command =
             commands.iter().flat_map(|command| [&command.calls, &command.micros, &command.rejected, &command.failed]);
         self.errors_since_reset.lock().clear();
-        for counter in by_command.chain(totals) {
+        for counter in by_command.chain(totals).chain([&self.evicted_keys]) {
             counter.baseline.store(counter.get(), Ordering::Relaxed);
         }
     }

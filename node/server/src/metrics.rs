@@ -210,6 +210,7 @@ definitions! {
     SWEEP_EXPIRED = Counter "thermocline_sweep_expired_records_total" [] "Expired records whose deletion the sweeper has committed. A record that was rewritten in the meantime counts too, but stays.";
     SWEEP_ORPHANED = Counter "thermocline_sweep_orphaned_elements_total" [] "Elements of deleted or expired Redis collections whose deletion the sweeper has committed.";
     SWEEP_FAILURES = Counter "thermocline_sweep_failures_total" [] "Expiry sweeps that could not read or delete their records. They are retried after 10 seconds.";
+    EVICTED_KEYS = Counter "thermocline_evicted_keys_total" [] "Keys that this node has deleted to make room, under spec.eviction. Records that move to a slower tier do not count.";
     SCRUB_BYTES = Counter "thermocline_scrub_read_bytes_total" [] "Bytes of SST files that the scrub has read.";
     SCRUB_LAST_PASS = Gauge "thermocline_scrub_last_pass_timestamp_seconds" [] "Unix time at which the scrub last completed a pass over all SST files, or 0.";
     CORRUPT_FILES = Counter "thermocline_corrupt_files_total" [] "SST files in which the scrub has found bad blocks, repaired or not.";

@@ -201,6 +201,7 @@ pub fn extent(kind: &Kind) -> Option<KeyRange> {
         Kind::Reclaim(list) | Kind::Archive(list) | Kind::Recall(list) => {
             hull(list.records.iter().map(|record| &record.key))
         }
+        Kind::Evict(evict) => hull(evict.records.iter().map(|record| &record.key)),
     }
 }
 

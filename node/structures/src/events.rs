@@ -87,6 +87,11 @@ pub fn expired(events: u16, database: u8, name: &Bytes) -> Vec<Publication> {
     publications(events, database, name, (EXPIRED, "expired"))
 }
 
+/// The messages for a key that was evicted.
+pub fn evicted(events: u16, database: u8, name: &Bytes) -> Vec<Publication> {
+    publications(events, database, name, (EVICTED, "evicted"))
+}
+
 /// One put or delete of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Written {

@@ -17,7 +17,7 @@ use thermocline_kv::restore_fence::RestoreFence;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::{FencedNode, PrefixRules, RecoveryFence, UnfinishedRestores};
 use thermocline_shard::{NodeId, Role, offload};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::features::{self, Feature, FeatureNames, NotEnabled};
 use super::fence::Fence;
@@ -120,7 +120,7 @@ struct Kept {
 
 impl Kept {
     fn prefixes(&self) -> Option<PrefixMap> {
-        PrefixMap::new(PrefixRules::decode(self.prefixes.as_slice()).ok()?.rules).ok()
+        PrefixMap::from_message(PrefixRules::decode(self.prefixes.as_slice()).ok()?).ok()
     }
 
     fn restores(&self) -> Option<UnfinishedRestores> {
@@ -149,6 +149,9 @@ pub struct Book {
     /// Follows the prefix rules in `kept`.
     #[doc(hidden)]
     pub prefixes: ArcSwap<PrefixMap>,
+    /// Wakes key eviction when `prefixes` has changed.
+    #[doc(hidden)]
+    pub prefixes_changed: Notify,
     /// The source address of each node's last greeting. Unverified, and not stored.
     callers: watch::Sender<BTreeMap<NodeId, IpAddr>>,
     /// Not stored.
@@ -195,6 +198,7 @@ impl Book {
         Ok(Self {
             restore_fence,
             prefixes: ArcSwap::from_pointee(kept.prefixes().unwrap_or_default()),
+            prefixes_changed: Notify::new(),
             path,
             kept: RwLock::new(kept),
             writing: Mutex::default(),
@@ -353,9 +357,10 @@ impl Book {
     pub fn set_prefixes(&self, map: PrefixMap) -> Result<(), BookError> {
         {
             let mut kept = self.kept.write();
-            kept.prefixes = PrefixRules { rules: map.rules().to_vec() }.encode_to_vec();
+            kept.prefixes = map.message().encode_to_vec();
             self.prefixes.store(Arc::new(map));
         }
+        self.prefixes_changed.notify_one();
         self.keep()
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thermocline_kv::limits::MAX_MESSAGE_BYTES;
 use thermocline_proto::replica::v1::cut_peers_client::CutPeersClient;
+use thermocline_proto::replica::v1::eviction_peers_client::EvictionPeersClient;
 use thermocline_proto::replica::v1::feed_client::FeedClient;
 use thermocline_proto::replica::v1::redis_peers_client::RedisPeersClient;
 use thermocline_proto::replica::v1::replicas_client::ReplicasClient;
@@ -320,6 +321,12 @@ impl Lines {
     /// A node's part in a cut.
     pub fn cut_peer(&self, node: NodeId) -> Result<CutPeersClient<PeerChannel>, LineError> {
         Ok(CutPeersClient::new(self.peer_channel(node, Lane::Data)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// A node's part in key eviction.
+    #[doc(hidden)]
+    pub fn eviction_peer(&self, node: NodeId) -> Result<EvictionPeersClient<PeerChannel>, LineError> {
+        Ok(EvictionPeersClient::new(self.peer_channel(node, Lane::Feed)?))
     }
 
     /// The change journal of a node.

@@ -1,4 +1,4 @@
-//! Rules by prefix as disjoint ranges of stored keys, and the writes that their quotas refuse. Pure.
+//! Rules by prefix as disjoint ranges of stored keys, the writes that their quotas refuse, and the keys that may be evicted. Pure.
 
 #[cfg(test)]
 mod tests;
@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use thermocline_engine::KeyRange;
 use thermocline_proto::OVER_QUOTA;
-use thermocline_proto::v1::PrefixRule;
+use thermocline_proto::v1::key_eviction::Policy;
+use thermocline_proto::v1::{KeyEviction, PrefixRule, PrefixRules};
 use thermocline_shard::operation::{Kind, Update, is_dynamic};
 use thermocline_structures::{head_of, keys, only_deletes};
 
@@ -27,6 +28,7 @@ pub struct PrefixMap {
     ranges: Vec<(KeyRange, usize)>,
     /// Those whose rule is over its quota.
     over_quota: Vec<(KeyRange, usize)>,
+    eviction: Option<KeyEviction>,
 }
 
 impl PrefixMap {
@@ -34,7 +36,43 @@ impl PrefixMap {
         validate(&rules)?;
         let ranges = partition(&rules);
         let over_quota = ranges.iter().filter(|(_, rule)| rules[*rule].over_quota).cloned().collect();
-        Ok(Self { rules, ranges, over_quota })
+        Ok(Self { rules, ranges, over_quota, eviction: None })
+    }
+
+    pub fn from_message(message: PrefixRules) -> Result<Self> {
+        Ok(Self { eviction: message.eviction, ..Self::new(message.rules)? })
+    }
+
+    pub fn message(&self) -> PrefixRules {
+        PrefixRules { rules: self.rules.clone(), eviction: self.eviction }
+    }
+
+    pub fn eviction(&self) -> KeyEviction {
+        self.eviction.unwrap_or_default()
+    }
+
+    /// Whether key eviction is on, even if it is deferred.
+    pub fn has_eviction(&self) -> bool {
+        self.eviction().policy() != Policy::None
+    }
+
+    /// Whether the policy and the pins allow the eviction of a client's key.
+    pub fn may_evict(&self, key: &[u8], has_ttl: bool) -> bool {
+        let is_allowed = match self.eviction().policy() {
+            Policy::None => false,
+            Policy::AllKeys => true,
+            Policy::WithTtl => has_ttl,
+        };
+        is_allowed && !self.is_pinned(key)
+    }
+
+    pub(crate) fn is_pinned(&self, key: &[u8]) -> bool {
+        self.rule_among(&self.ranges, key).is_some_and(|rule| !rule.slowest_tier.is_empty())
+    }
+
+    fn rule_among(&self, ranges: &[(KeyRange, usize)], key: &[u8]) -> Option<&PrefixRule> {
+        let started = &ranges[..ranges.partition_point(|(range, _)| range.start() <= key)];
+        started.last().filter(|(range, _)| range.contains(key)).map(|(_, rule)| &self.rules[*rule])
     }
 
     pub fn rules(&self) -> &[PrefixRule] {
@@ -77,9 +115,7 @@ impl PrefixMap {
 
     fn admit_put(&self, key: &[u8]) -> Result<()> {
         let key = head_of(key).unwrap_or(key);
-        let started = &self.over_quota[..self.over_quota.partition_point(|(range, _)| range.start() <= key)];
-        let Some((_, rule)) = started.last().filter(|(range, _)| range.contains(key)) else { return Ok(()) };
-        let PrefixRule { name, max_bytes, .. } = &self.rules[*rule];
+        let Some(PrefixRule { name, max_bytes, .. }) = self.rule_among(&self.over_quota, key) else { return Ok(()) };
         Err(ErrorKind::OverQuota.error(format!(
             "the prefix rule {name} {OVER_QUOTA} of {max_bytes} bytes; delete some of its keys or raise its maxSize"
         )))

@@ -6,10 +6,12 @@
 //! | `typed` | Strings and whole collections | Exports |
 //! | `stored` | As the engine has them | Backups, the feed, the archive and clock resets |
 //! | `survey` | Expired records and orphaned elements | Expiry and restores |
+//! | `candidates` | Whole keys with their sizes | Key eviction |
 //!
 //! All but the first are bulk reads: they add no heat, and yield a slow device to clients. [`counts`] reads a bounded sample on the
 //! thread of its caller, which paces it.
 
+mod candidates;
 mod client;
 pub mod counts;
 mod stored;
@@ -22,6 +24,7 @@ use thermocline_engine::{Engine, EngineError, KeyRange, chain};
 use thermocline_shard::host::{Consistency, ReadError, Resident};
 use tokio::time::{Duration, Instant};
 
+pub use self::candidates::{Candidate, CandidatePage};
 pub use self::client::{Chunk, ChunkEnd, Chunks, ClientScan, size_of_record};
 pub use self::stored::StoredPages;
 pub use self::survey::{SWEEP_WEIGHT, Survey};

@@ -48,14 +48,26 @@ impl RangeReader {
         part: &KeyRange,
         now_ms: u64,
     ) -> Result<Survey> {
+        self.survey_with(Consistency::Leader, resident, locked, part, now_ms).await
+    }
+
+    /// As [`survey`](Self::survey), on any replica that offers this linearizable consistency.
+    pub async fn survey_with(
+        &self,
+        consistency: Consistency,
+        resident: &Arc<Resident<Engine>>,
+        locked: &KeyRange,
+        part: &KeyRange,
+        now_ms: u64,
+    ) -> Result<Survey> {
         let part = part.clone();
         let take = |shard, clock_ms| self.bulk(move |engine| Survey::take(engine, &shard, &part, now_ms.max(clock_ms)));
-        let mut survey = confirmed(resident, locked, Consistency::Leader, take).await?;
+        let mut survey = confirmed(resident, locked, consistency, take).await?;
         if !survey.orphans.is_empty() {
             // The snapshot may have had half of a restore's entry, with elements but not their head. This read waits for the rest.
             let orphans = std::mem::take(&mut survey.orphans);
             let check = |_, _| self.bulk(move |engine| still_orphans(engine, orphans));
-            survey.orphans = confirmed(resident, locked, Consistency::Leader, check).await?;
+            survey.orphans = confirmed(resident, locked, consistency, check).await?;
         }
         Ok(survey)
     }

@@ -98,6 +98,7 @@ impl Reader {
         self.pool.value_sizes().saw(value_bytes(record.as_ref()));
         if heats && let Some(record) = &record {
             self.engine.note_remote_read(miss.key, record.value.len(), miss.tier);
+            self.engine.read_counts().record(miss.key, record.value.attributes().record_type);
         }
         Some(record)
     }

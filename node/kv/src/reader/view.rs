@@ -173,7 +173,12 @@ impl<'a> View<'a> {
         }
         let key = Bytes::copy_from_slice(key);
         if reads.needs_snapshot {
-            return Ok(self.ready(self.snapshot()?.probe(&key, self.reach)?)?.map(|record| detailed(key, record)));
+            let found = self.ready(self.snapshot()?.probe(&key, self.reach)?)?;
+            // A snapshot adds no heat, but a cache must keep what it serves.
+            if let Some(record) = found.as_ref().filter(|_| reads.heats) {
+                self.reader.engine.read_counts().record(&key, record.value.attributes().record_type);
+            }
+            return Ok(found.map(|record| detailed(key, record)));
         }
         if self.bytes.get() > LARGE_BYTES {
             return Err(self.interrupt(Interruption::NeedsSnapshot));

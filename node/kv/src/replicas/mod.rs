@@ -18,6 +18,7 @@ use crate::environment::Node;
 use crate::evaluator::Evaluator;
 use crate::restore_fence::{FencedKeys, Pass};
 use crate::spill::ReplicaSpill;
+use crate::write_gate::WriteGate;
 use crate::{Call, Context, ErrorKind, KvError, Reader, Result, Router};
 
 /// The result of asking this node.
@@ -34,12 +35,18 @@ pub struct Replicas {
     reader: Reader,
     spilling_reader: Reader,
     evaluator: Evaluator,
+    write_gate: WriteGate,
 }
 
 impl Replicas {
     pub(crate) fn new(node: Arc<dyn Node>, router: Arc<Router>, reader: Reader) -> Self {
         let spilling_reader = reader.spilling_to(ReplicaSpill::new(Arc::clone(&node), Arc::clone(&router)));
-        Self { evaluator: Evaluator::new(Arc::clone(&node), reader.clone()), node, router, reader, spilling_reader }
+        let evaluator = Evaluator::new(Arc::clone(&node), reader.clone());
+        Self { node, router, reader, spilling_reader, evaluator, write_gate: WriteGate::default() }
+    }
+
+    pub const fn write_gate(&self) -> &WriteGate {
+        &self.write_gate
     }
 
     pub const fn reader(&self) -> &Reader {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_engine::{Engine, KeyRange};
+use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::{LONGEST_WRITE, UNDER_RESERVE};
 use thermocline_shard::ShardId;
 use thermocline_shard::host::{Resident, WriteError};
@@ -51,16 +52,26 @@ impl Replicas {
         mut operation: Operation,
         put_bytes: Option<usize>,
     ) -> Result<Served<Outcome>> {
+        if let Some(Kind::Evict(evict)) = &mut operation.kind {
+            self.screen_eviction(evict)?;
+            if evict.records.is_empty() {
+                return Ok(Served::Here(Outcome::Page(wire::Page::default())));
+            }
+        }
         if let Some(kind) = &mut operation.kind {
             self.localize_watches(kind);
             self.protect_expiries(resident, kind).await?;
         }
         let _held = put_bytes.map(|_| self.admit(resident, &operation)).transpose()?;
         // The cluster's own records are few, and a full cluster needs them to recover.
-        if resident.shard() != ShardId::META
-            && let Some(delay) = throttle::charge(self.reader.engine(), put_bytes.unwrap_or(0) as u64)?
-        {
-            Box::pin(self.await_room(context, resident, key, delay)).await?;
+        if let Some(bytes) = put_bytes.filter(|_| resident.shard() != ShardId::META) {
+            if !self.write_gate.try_pass(bytes) {
+                Box::pin(self.while_leading(resident, key, self.write_gate.pass(bytes, context.deadline))).await?;
+            }
+            let engine = self.reader.engine();
+            if let Some(delay) = throttle::charge(engine, bytes as u64)? {
+                Box::pin(self.while_leading(resident, key, throttle::wait(engine, delay, context.deadline))).await?;
+            }
         }
         let yields = operation.kind.as_ref().is_some_and(operation::yields);
         let deadline = context.deadline_within(LONGEST_WRITE);
@@ -78,6 +89,16 @@ impl Replicas {
             WriteError::Busy { .. } => Err(self.router.unavailable(error.to_string(), key)),
             WriteError::Stopped { .. } => Err(ErrorKind::Unavailable.error(error.to_string())),
         }
+    }
+
+    /// Removes the keys that this leader would not evict. The sender may have missed reads, or a change of the rules.
+    fn screen_eviction(&self, evict: &mut wire::Evict) -> Result<()> {
+        let (rules, engine, max_reads) = (self.node.prefixes().load(), self.reader.engine(), evict.max_reads);
+        if !rules.has_eviction() {
+            return Err(ErrorKind::Precondition.error("key eviction is off on the shard's leader"));
+        }
+        evict.records.retain(|one| !rules.is_pinned(&one.key) && u32::from(engine.read_count(&one.key)) <= max_reads);
+        Ok(())
     }
 
     /// Keeps a wrong or unknown time from expiring the records of a write early.
@@ -119,13 +140,12 @@ impl Replicas {
         Ok(held)
     }
 
-    /// Waits for the write throttle, unless another replica takes over.
-    async fn await_room(
+    /// Waits for room, unless another replica takes over.
+    async fn while_leading(
         &self,
-        context: &Context,
         resident: &Resident<Engine>,
         key: &[u8],
-        delay: Duration,
+        room: impl Future<Output = Result<()>>,
     ) -> Result<()> {
         let deposed = async {
             while resident.replica().leads() {
@@ -136,7 +156,7 @@ impl Replicas {
         };
         tokio::select! {
             biased;
-            room = throttle::wait(self.reader.engine(), delay, context.deadline) => room,
+            room = room => room,
             () = deposed => Err(self.router.unavailable("this node no longer leads the shard", key)),
         }
     }

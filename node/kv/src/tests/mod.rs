@@ -1,6 +1,7 @@
 //! Redis programs through the whole request core.
 
 mod cluster;
+mod eviction;
 mod reads;
 mod scripts;
 

@@ -13,6 +13,7 @@ use crate::slow_log::MAX_LEN;
 
 const FORMS: &[&str] = &["GET <pattern> ...", "RESETSTAT", "SET <parameter> <value> ..."];
 const EVENTS: &str = "notify-keyspace-events";
+const EVICTION_POLICY: &str = "maxmemory-policy";
 const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
 const SLOW_MAX_LEN: &str = "slowlog-max-len";
 
@@ -68,7 +69,8 @@ impl Changes {
                 let invalid = || failed("argument couldn't be parsed into an integer");
                 changes.encodings.insert(without_alias(name), parse_integer(value).ok_or_else(invalid)?);
             } else if !value.eq_ignore_ascii_case(current.as_bytes()) {
-                return Err(failed("can't set immutable config").into());
+                let hint = if name == EVICTION_POLICY { "; set spec.eviction of the StorageCluster" } else { "" };
+                return Err(failed(&format!("can't set immutable config{hint}")).into());
             }
         }
         Ok(changes)
@@ -133,7 +135,7 @@ impl Session {
             ("databases", &keys::DATABASES.to_string()),
             ("maxclients", &status.max_clients.to_string()),
             ("maxmemory", &status.memory_limit_bytes.to_string()),
-            ("maxmemory-policy", "noeviction"),
+            (EVICTION_POLICY, self.frontend.host.eviction_policy()),
             (EVENTS, &events::format(self.frontend.events())),
             ("port", &status.port.to_string()),
             ("proto-max-bulk-len", &MAX_ARGUMENT_BYTES.to_string()),

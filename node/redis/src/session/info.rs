@@ -100,7 +100,7 @@ fn memory(frontend: &Frontend) -> String {
         ("used_memory_human", &format!("{:.2}M", status.memory_bytes as f64 / f64::from(1 << 20))),
         ("used_memory_rss", &status.memory_bytes),
         ("maxmemory", &status.memory_limit_bytes),
-        ("maxmemory_policy", &"noeviction"),
+        ("maxmemory_policy", &frontend.host.eviction_policy()),
         ("mem_clients_normal", &frontend.pool.used()),
         ("number_of_cached_scripts", &frontend.registry.count()),
     ])
@@ -127,7 +127,7 @@ fn stats(frontend: &Frontend) -> String {
         ),
         ("total_net_input_bytes", &statistics.received_bytes.since_reset()),
         ("total_net_output_bytes", &statistics.sent_bytes.since_reset()),
-        ("evicted_keys", &0),
+        ("evicted_keys", &statistics.evicted_keys.since_reset()),
         ("evicted_clients", &statistics.slow_clients.since_reset()),
         ("keyspace_hits", &statistics.hits.since_reset()),
         ("keyspace_misses", &statistics.misses.since_reset()),

@@ -9,8 +9,8 @@ use thermocline_maintenance::scrub::ScrubMetrics;
 
 use super::redis::RedisMetrics;
 use super::{
-    ACCEPT_ERRORS, BUCKETS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, CUT_PAUSE, Definition, IO_SATURATION,
-    LAST_BACKUP, SecurityMetrics, registered,
+    ACCEPT_ERRORS, BUCKETS, CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, CUT_PAUSE, Definition, EVICTED_KEYS,
+    IO_SATURATION, LAST_BACKUP, SecurityMetrics, registered,
 };
 
 /// The instruments of all listeners and devices.
@@ -25,6 +25,7 @@ pub(crate) struct ResourceMetrics {
     pub(crate) watch: WatchMetrics,
     pub(crate) archive: ArchiveMetrics,
     pub(crate) expiry: ExpiryMetrics,
+    pub(crate) evicted_keys: IntCounter,
     pub(crate) scrub: ScrubMetrics,
     pub(crate) last_backup: IntGauge,
     pub(crate) cut_pause: Histogram,
@@ -60,6 +61,7 @@ impl ResourceMetrics {
             watch,
             archive,
             expiry,
+            evicted_keys: registered(registry, IntCounter::with_opts(options(&EVICTED_KEYS))?)?,
             scrub,
             last_backup: registered(registry, IntGauge::with_opts(options(&LAST_BACKUP))?)?,
             cut_pause: registered(registry, Histogram::with_opts(pauses)?)?,

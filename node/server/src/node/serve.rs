@@ -14,10 +14,12 @@ use thermocline_cluster::{
 use thermocline_engine::Durability;
 use thermocline_maintenance::clocks::ClocksService;
 use thermocline_maintenance::expiry;
+use thermocline_maintenance::key_eviction::KeyEviction;
 use thermocline_maintenance::recovery::RecoveryService;
 use thermocline_maintenance::scrub::Scrubber;
 use thermocline_node_config::ArchiveConfig;
 use thermocline_proto::replica::v1::cut_peers_server::CutPeersServer;
+use thermocline_proto::replica::v1::eviction_peers_server::EvictionPeersServer;
 use thermocline_proto::replica::v1::features_server::FeaturesServer;
 use thermocline_proto::replica::v1::feed_server::FeedServer;
 use thermocline_proto::replica::v1::fitness_reports_server::FitnessReportsServer;
@@ -124,6 +126,12 @@ impl Node {
             let sweeping = expiry::run(cluster, store, redis.clone(), facade.metrics.resources.expiry.clone());
             self.background.spawn(self.accepting.clone().run_until_cancelled_owned(sweeping).map(drop));
         }
+        let eviction = replicated.clone().map(|(cluster, store)| {
+            let eviction =
+                KeyEviction::new(cluster, store, redis.clone(), facade.metrics.resources.evicted_keys.clone());
+            self.background.spawn(self.running.clone().run_until_cancelled_owned(eviction.clone().run()).map(drop));
+            EvictionPeersServer::new(eviction)
+        });
         let clocks = replicated
             .clone()
             .map(|(cluster, store)| ClocksServer::new(ClocksService::new(cluster, store, self.accepting.clone())));
@@ -237,13 +245,14 @@ impl Node {
             let relay = InterceptedService::new(relay, only_ours.clone());
             let cuts = CutPeersServer::from_arc(changes).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let cuts = InterceptedService::new(cuts, only_ours.clone());
+            let eviction = eviction.map(|eviction| InterceptedService::new(eviction, only_ours.clone()));
             let service = InterceptedService::new(service, only_ours);
             // Until the very end: others need this node's votes while they take over what it led.
             let acceptor = self.acceptor("peer", limits.peer, &self.running);
             let routes =
                 Routes::new(service).add_service(features).add_service(feed).add_service(calls).add_service(redis);
             let routes = routes.add_service(fitness).add_service(repair).add_service(salvage).add_service(relay);
-            let routes = routes.add_service(cuts);
+            let routes = eviction.into_iter().fold(routes.add_service(cuts), Routes::add_service);
             self.listen(acceptor, listener, peer_port(self.security.clone(), mesh, routes));
         }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thermocline_cluster::Cluster;
+use thermocline_proto::v1::key_eviction::Policy;
 use thermocline_redis::{Frontend, Host, HostStatus, SlowLog};
 
 use self::peers::OtherNodes;
@@ -70,6 +71,14 @@ impl Host for ThisNode {
 
     fn observe(&self, kind: &'static str, commands: usize, took: Duration) {
         self.facade.metrics.resources.redis.observe(kind, commands, took);
+    }
+
+    fn eviction_policy(&self) -> &'static str {
+        match self.cluster.book.prefixes.load().eviction().policy() {
+            Policy::None => "noeviction",
+            Policy::AllKeys => "allkeys-lfu",
+            Policy::WithTtl => "volatile-lfu",
+        }
     }
 
     fn slow_log(&self) -> Option<&dyn SlowLog> {

@@ -14,6 +14,7 @@ use thermocline_engine::{EngineError, KeyRange};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{self, DetailedRecord, RecordType};
+use thermocline_structures::keys::{self, Listed};
 
 pub(crate) use self::group::{Context, Evaluated, GROUP_OPERATIONS};
 pub(crate) use self::overlay::{Cause, Overlay};
@@ -70,12 +71,13 @@ pub fn read_keys(kind: &Kind) -> Vec<Bytes> {
         Kind::Reclaim(list) | Kind::Archive(list) | Kind::Recall(list) => {
             list.records.iter().map(|record| record.key.clone()).collect()
         }
+        Kind::Evict(evict) => evict.records.iter().map(|record| record.key.clone()).collect(),
         _ => conditions(kind).iter().map(|condition| condition.key.clone()).collect(),
     }
 }
 
 pub(crate) const fn is_background(kind: &Kind) -> bool {
-    matches!(kind, Kind::Reclaim(_) | Kind::Archive(_) | Kind::Recall(_))
+    matches!(kind, Kind::Reclaim(_) | Kind::Archive(_) | Kind::Recall(_) | Kind::Evict(_))
 }
 
 fn conditions(kind: &Kind) -> &[v1::Condition] {
@@ -87,9 +89,12 @@ fn conditions(kind: &Kind) -> &[v1::Condition] {
 
 /// Removes the locked records from a background operation. It must precede the reads: a transaction may finish at any time.
 pub(crate) fn skip_locked(kind: &mut Kind, is_locked: impl Fn(&[u8]) -> bool) {
-    if let Kind::Reclaim(list) | Kind::Archive(list) | Kind::Recall(list) = kind {
-        list.records.retain(|record| !is_locked(&record.key));
-    }
+    let records = match kind {
+        Kind::Reclaim(list) | Kind::Archive(list) | Kind::Recall(list) => &mut list.records,
+        Kind::Evict(evict) => &mut evict.records,
+        _ => return,
+    };
+    records.retain(|record| !is_locked(&record.key));
 }
 
 pub(crate) fn failure(index: usize, actual: Option<u64>) -> v1::ConditionFailed {
@@ -115,6 +120,7 @@ pub(crate) fn evaluate(
         Kind::SetExpiry(set) => shard.set_expiry(set)?,
         Kind::Program(program) => shard.run(program)?,
         Kind::Reclaim(list) => shard.reclaim(list)?,
+        Kind::Evict(evict) => shard.evict(&evict.records)?,
         Kind::Archive(list) => shard.relocate(list, RecordType::Plain, RecordType::Archived)?,
         Kind::Recall(list) => shard.relocate(list, RecordType::Archived, RecordType::Plain)?,
         _ => Evaluation::of(kind.clone()),
@@ -183,6 +189,25 @@ impl<S: RecordSource> Shard<'_, S> {
             }
         }
         Ok(Evaluation::changing(changes))
+    }
+
+    /// Deletes the live keys that still have their listed versions, and replies with them. Their elements become orphans.
+    fn evict(&self, records: &[v1::Record]) -> Result<Evaluation, EngineError> {
+        let (mut changes, mut evicted) = (Vec::new(), BTreeSet::new());
+        for listed in records {
+            // Only a write of its key changes a name record, so the key's latch and lock cover it.
+            let name = keys::name_record(&listed.key);
+            if keys::listed(&listed.key) != Listed::Internal
+                && name.as_ref().is_none_or(|name| self.range.contains(name))
+                && self.live(&listed.key)?.is_some_and(|record| record.version == listed.version)
+                && evicted.insert(listed.key.clone())
+            {
+                changes.extend(std::iter::once(listed.key.clone()).chain(name).map(|key| plain(key, None)));
+            }
+        }
+        let records = evicted.into_iter().map(|key| DetailedRecord { key, ..DetailedRecord::default() }).collect();
+        let reply = Some(Outcome::Page(wire::Page { records, ..wire::Page::default() }));
+        Ok(Evaluation { reply, ..Evaluation::changing(changes) })
     }
 
     /// Changes the type and the stored value of records. They keep their expiry and the version that clients see.

@@ -82,13 +82,13 @@ impl Ledger {
         self.rules = rules;
     }
 
-    /// What every node is sent.
+    /// What every node is sent, besides its key eviction.
     pub(crate) fn message(&self) -> v1::PrefixRules {
         let rules = self.rules.accepted.iter().map(|(_, rule)| v1::PrefixRule {
             over_quota: self.usage.get(&rule.name).is_some_and(|usage| usage.over_quota),
             ..rule.clone()
         });
-        v1::PrefixRules { rules: rules.collect() }
+        v1::PrefixRules { rules: rules.collect(), eviction: None }
     }
 
     /// The nodes that have not confirmed the rules.

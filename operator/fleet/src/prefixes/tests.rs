@@ -57,7 +57,10 @@ impl Scene {
                 stored_bytes: bytes(2),
                 ..Default::default()
             });
-            self.reports.insert(name.to_owned(), v1::PrefixReport { rules: rules.collect(), led_shards: led.to_vec() });
+            self.reports.insert(
+                name.to_owned(),
+                v1::PrefixReport { rules: rules.collect(), led_shards: led.to_vec(), eviction: None },
+            );
         }
         self.round();
     }

@@ -26,6 +26,11 @@ impl LiveRecords<'_> {
     pub fn estimate(&self, range: &KeyRange) -> Result<Vec<RecordCount>, EngineError> {
         by_section(range, |section| sampling::estimate(self, section))
     }
+
+    /// Parts of a range that have up to about `max_bytes` stored bytes, each with its bytes.
+    pub(super) fn partition(&self, range: &KeyRange, max_bytes: u64) -> Result<Vec<(KeyRange, u64)>, EngineError> {
+        sampling::partition(self, range, max_bytes)
+    }
 }
 
 /// RocksDB's estimate, which reads no record. It takes every stored version, tombstone and element for a key.

@@ -21,6 +21,7 @@ const TOLERANCE: f64 = 0.03;
 /// Each step of a search settles one bit of a key. A search in a single large record would never end.
 const SEARCH_STEPS: usize = 1024;
 const MAX_HALVINGS: usize = 64;
+const MAX_PARTS: usize = 256;
 /// Multiples of the golden ratio spread evenly over the unit interval, and fall in step with no period of the data.
 const GOLDEN_RATIO: f64 = 0.618_033_988_749_895;
 
@@ -58,6 +59,20 @@ pub(super) fn estimate(source: &impl Source, range: &KeyRange) -> Result<RecordC
         }
     }
     Ok(estimate.total)
+}
+
+/// Divides a range into parts of up to about `max_bytes`, each with its bytes. It reads only the outermost records.
+pub(super) fn partition(source: &impl Source, range: &KeyRange, max_bytes: u64) -> Result<Vec<(KeyRange, u64)>> {
+    let (first, last) = (source.outer_key(range, false)?, source.outer_key(range, true)?);
+    let (mut pending, mut parts) = (Vec::from_iter(Part::between(source, first, last)?), Vec::new());
+    while let Some(part) = pending.pop() {
+        let is_large = part.bytes > max_bytes && parts.len() + pending.len() < MAX_PARTS;
+        match if is_large { part.halves(source)? } else { None } {
+            Some(halves) => pending.extend(halves),
+            None => parts.push((part.range, part.bytes)),
+        }
+    }
+    Ok(parts)
 }
 
 /// Splits the largest stratum until none exceeds `max_bytes`.

@@ -31,7 +31,7 @@ impl PrefixesService {
         let cluster = Arc::clone(&self.cluster);
         let call = move || {
             if let Some(rules) = rules {
-                apply(&cluster, rules.rules)?;
+                apply(&cluster, rules)?;
             }
             report(&cluster)
         };
@@ -52,9 +52,9 @@ impl Prefixes for PrefixesService {
 }
 
 /// The engine gets unchanged rules too, because a crash or an error may have left it behind the book.
-fn apply(cluster: &Cluster, rules: Vec<v1::PrefixRule>) -> Result<(), KvError> {
-    if cluster.book.prefixes.load().rules() != rules.as_slice() {
-        cluster.book.set_prefixes(PrefixMap::new(rules)?).map_err(|error| {
+fn apply(cluster: &Cluster, rules: v1::PrefixRules) -> Result<(), KvError> {
+    if cluster.book.prefixes.load().message() != rules {
+        cluster.book.set_prefixes(PrefixMap::from_message(rules)?).map_err(|error| {
             ErrorKind::Unavailable.error(format!("cannot store the prefix rules: {}", chain(&error))).with_source(error)
         })?;
     }
@@ -101,7 +101,8 @@ fn report(cluster: &Cluster) -> Result<v1::PrefixReport, KvError> {
             moving: state == Some(TierRuleState::Moving),
         });
     }
-    Ok(v1::PrefixReport { rules, led_shards: led.iter().map(|shard| shard.shard.0).collect() })
+    let led_shards = led.iter().map(|shard| shard.shard.0).collect();
+    Ok(v1::PrefixReport { rules, led_shards, eviction: map.has_eviction().then(|| map.eviction()) })
 }
 
 /// A pin copies records up and leaves their sources, which must not count against the quota again.

@@ -196,9 +196,12 @@ impl<S: ShardStore> Scope<'_, S> {
                 self.ledger.forget(&transaction_key(Some(&transaction)));
                 Outcome::Done(self.version)
             }
-            Kind::SetExpiry(_) | Kind::Program(_) | Kind::Reclaim(_) | Kind::Archive(_) | Kind::Recall(_) => {
-                blocked(Obstacle::Invalid)
-            }
+            Kind::SetExpiry(_)
+            | Kind::Program(_)
+            | Kind::Reclaim(_)
+            | Kind::Archive(_)
+            | Kind::Recall(_)
+            | Kind::Evict(_) => blocked(Obstacle::Invalid),
         })
     }
 
