@@ -58,6 +58,9 @@ pub struct ClusterExtensions {
     /// Replies to the Redis command `CLUSTER`. A change causes a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redis_cluster: Option<RedisCluster>,
+    /// Which keys a nearly full cluster may delete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eviction: Option<KeyEviction>,
     /// Further fields of `listeners`.
     #[serde(default, skip_serializing_if = "ListenerExtensions::is_empty")]
     pub listeners: ListenerExtensions,
@@ -73,6 +76,19 @@ pub enum ReadConfirmation {
     Lease,
     /// By a round trip to a quorum.
     Quorum,
+}
+
+/// Which keys a nearly full cluster deletes to make room, coldest first. With `None`, the default, it deletes nothing and refuses
+/// writes. `AllKeys` allows any key, and `WithTtl` only keys with a TTL. Keys under a prefix rule with a `slowestTier` always stay.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum KeyEviction {
+    /// No key.
+    None,
+    /// Any key.
+    AllKeys,
+    /// Keys with a TTL.
+    WithTtl,
 }
 
 /// Replies to the Redis command `CLUSTER`.

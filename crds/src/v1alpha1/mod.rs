@@ -27,8 +27,8 @@ pub use autoscaling::Autoscaling;
 pub use backup::{Backup, BackupPhase, BackupRepository, BackupSpec, BackupStatus, CredentialsSecretRef, RestoreFrom};
 pub use backup_schedule::{BackupRetention, BackupSchedule, BackupScheduleSpec, BackupScheduleStatus, RestoreWindow};
 pub use cluster_extensions::{
-    Auth, ClusterExtensions, ExternalService, ListenerExtensions, NetworkRules, NetworkSource, ReadConfirmation,
-    RedisCluster, RoleSecrets, ServiceType, Tls, TlsMode, TrafficDistribution,
+    Auth, ClusterExtensions, ExternalService, KeyEviction, ListenerExtensions, NetworkRules, NetworkSource,
+    ReadConfirmation, RedisCluster, RoleSecrets, ServiceType, Tls, TlsMode, TrafficDistribution,
 };
 pub use engine_profile::{Compression, EngineProfile, Filter, LevelCompression, ValidatedProfile};
 pub use migration::{

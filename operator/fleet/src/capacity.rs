@@ -1,10 +1,11 @@
-//! Decides what a filling node is told: whether relief is under way, and what helps once it refuses writes. Pure.
+//! Decides what a filling node is told: whether relief is under way, and what helps once it refuses writes, and whether it may
+//! evict keys. Pure.
 
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
 use thermocline_crds::Object;
-use thermocline_crds::v1alpha1::{Migration, MigrationKind, MigrationPhase, MigrationReason};
+use thermocline_crds::v1alpha1::{KeyEviction, Migration, MigrationKind, MigrationPhase, MigrationReason};
 use thermocline_planner::Reason;
 use thermocline_planner::policy::Mode;
 use thermocline_proto::v1;
@@ -17,6 +18,8 @@ use crate::status::serves_whole;
 const ADVISED_PERCENT: f64 = 50.0;
 /// From this usage on, a replica that leaves a node counts as relief.
 const NEARLY_FULL_PERCENT: f64 = 75.0;
+/// A node under this usage has room for the replicas of a nearly full one.
+const ROOMY_PERCENT: f64 = 50.0;
 /// Relief outlasts its move by this long: the node reclaims the space, and the planner starts the next move.
 const RECLAIM_TIME: SignedDuration = SignedDuration::from_secs(15);
 
@@ -94,6 +97,29 @@ pub(crate) fn remedies(
     };
     let filling = nodes.filter(|(_, _, usage, _)| *usage >= ADVISED_PERCENT);
     filling.map(|(name, status, usage, _)| (name.clone(), remedy(name, status, usage))).collect()
+}
+
+/// The key eviction of each Active node, if the `policy` allows any. It is deferred while the node's pool `can_grow`, and while
+/// replicas leave the node in a cluster that has room for them.
+pub(crate) fn key_evictions(
+    policy: Option<KeyEviction>,
+    desired: &Desired,
+    statuses: &BTreeMap<String, v1::NodeStatus>,
+    remedies: &BTreeMap<String, Remedy>,
+    can_grow: impl Fn(&str) -> bool,
+) -> BTreeMap<String, v1::KeyEviction> {
+    let policy = match policy {
+        Some(KeyEviction::AllKeys) => v1::key_eviction::Policy::AllKeys,
+        Some(KeyEviction::WithTtl) => v1::key_eviction::Policy::WithTtl,
+        _ => return BTreeMap::new(),
+    };
+    let mut staying = desired.nodes.iter().filter(|(_, node)| !node.leaves).filter_map(|(name, _)| statuses.get(name));
+    let has_room = staying.any(|status| serves_whole(status) && usage_percent(status, false) < ROOMY_PERCENT);
+    let evictions = desired.nodes.iter().map(|(name, node)| {
+        let deferred = can_grow(&node.pool) || (has_room && remedies.get(name) == Some(&Remedy::AwaitRelief));
+        (name.clone(), v1::KeyEviction { policy: policy.into(), deferred })
+    });
+    evictions.collect()
 }
 
 pub(crate) fn awaits_approval(migration: &Migration) -> bool {

@@ -76,3 +76,23 @@ fn relief_of_a_nearly_full_node_lasts_until_the_space_is_reclaimed() {
         assert_eq!(advised("mode: Auto", [node(percent, 1), node(0, 2)], phase, second), [expected], "{phase:?}");
     }
 }
+
+#[test]
+fn key_eviction_waits_for_growth_and_for_a_move_to_a_node_with_room() {
+    let manifest = validate::manifest(&MANIFEST.replace("POLICY", "mode: Auto")).unwrap();
+    let objects: Vec<Object> = manifest.into_iter().map(|located| located.object).collect();
+    let placement = OneMachine { first_address: Ipv4Addr::LOCALHOST, nodes_folder: "/nodes".into() };
+    let desired = crate::desired::desired(&objects, &placement, &mut Memory::default());
+    for (policy, other_percent, remedy, can_grow, deferred) in [
+        (KeyEviction::None, 80, Remedy::AddNodes, false, None),
+        (KeyEviction::AllKeys, 80, Remedy::AddNodes, true, Some(true)),
+        (KeyEviction::AllKeys, 10, Remedy::AwaitRelief, false, Some(true)),
+        (KeyEviction::AllKeys, 70, Remedy::AwaitRelief, false, Some(false)),
+        (KeyEviction::WithTtl, 10, Remedy::ResumePolicy, false, Some(false)),
+    ] {
+        let statuses = desired.nodes.keys().cloned().zip([node(85, 1), node(other_percent, 2)]).collect();
+        let remedies = [("main-0".to_owned(), remedy)].into();
+        let evictions = key_evictions(Some(policy), &desired, &statuses, &remedies, |_| can_grow);
+        assert_eq!(evictions.get("main-0").map(|one| one.deferred), deferred, "{policy:?}, {remedy:?}");
+    }
+}

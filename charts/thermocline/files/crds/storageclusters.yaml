@@ -115,6 +115,15 @@ spec:
                 - Wal
                 - Buffered
                 type: string
+              eviction:
+                description: |-
+                  Which keys a nearly full cluster deletes to make room, coldest first. With `None`, the default, it deletes nothing and refuses
+                  writes. `AllKeys` allows any key, and `WithTtl` only keys with a TTL. Keys under a prefix rule with a `slowestTier` always stay.
+                enum:
+                - None
+                - AllKeys
+                - WithTtl
+                type: string
               externalService:
                 description: 'Service `CLUSTER-external`, which exposes the client port and the Redis port outside Kubernetes. Default: no such Service. Kubernetes only.'
                 properties:

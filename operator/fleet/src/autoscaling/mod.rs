@@ -24,7 +24,9 @@ const URGENT: f64 = 0.85;
 /// No node is added while one is under this usage, or the mean is under [`CROWDED`]: moving replicas is enough.
 const ROOMY: f64 = 0.5;
 const CROWDED: f64 = 0.7;
-/// After this long, the pool stops waiting for an expansion.
+/// A new node under this usage still waits for its replicas.
+const EMPTY: f64 = 0.1;
+/// After this long, the pool stops waiting for an expansion or a new node.
 const EXPANSION_TIMEOUT: SignedDuration = SignedDuration::from_secs(600);
 /// Writers can fill this much before the controller has heard of it.
 const BURST_BYTES: u64 = 256 << 20;
@@ -75,6 +77,8 @@ pub(crate) struct Decision {
     pub(crate) step: Option<Step>,
     /// The nodes that are to slow their writers instead of refusing them, because room is coming.
     pub(crate) paced: Vec<String>,
+    /// Whether the pool can still grow, or its last step has yet to give room. Keys are not evicted meanwhile.
+    pub(crate) can_help: bool,
     /// The reason and the message of the condition ScalingLimited.
     pub(crate) reason: CapacityReason,
     pub(crate) message: String,
@@ -85,6 +89,7 @@ pub(crate) struct Decision {
 pub(crate) struct Scaler {
     needed_since: Option<Timestamp>,
     expanding_since: Option<Timestamp>,
+    stepped_at: Option<Timestamp>,
 }
 
 impl Scaler {
@@ -108,8 +113,11 @@ impl Scaler {
         let needed = lasted(&mut self.needed_since, helps && !filling.is_empty(), now);
         let step = next.filter(|_| needed.is_some_and(|time| time >= hold));
         if step.is_some() {
-            self.needed_since = None;
+            (self.needed_since, self.stepped_at) = (None, Some(now));
         }
+        let is_joining = self.stepped_at.is_some_and(|at| now.duration_since(at) < EXPANSION_TIMEOUT)
+            && pool.members.iter().any(|member| pool.usage(member) < EMPTY);
+        let can_help = next.is_some() || is_waiting || is_joining;
 
         let expects_room = next.is_some() || is_waiting || !is_crowded;
         let paced = pool.members.iter().filter(|member| {
@@ -128,7 +136,7 @@ impl Scaler {
         };
         let message =
             format!("tier {} has {} on each of {replicas} nodes: {outlook}", pool.tier, quantity(pool.tier_bytes));
-        Decision { step, paced: paced.map(|member| member.name.to_owned()).collect(), reason, message }
+        Decision { step, paced: paced.map(|member| member.name.to_owned()).collect(), can_help, reason, message }
     }
 }
 

@@ -81,6 +81,17 @@ fn a_step_covers_a_day_within_its_bounds() {
 }
 
 #[test]
+fn autoscaling_can_help_until_its_last_step_has_given_room() {
+    assert!(Scene::new(200, 3).at(0, &[85; 3]).can_help);
+    assert!(!Scene::new(100, 3).at(0, &[85, 85, 0]).can_help);
+    for (second, new_node, can_help) in [(40, 0, true), (40, 5, true), (40, 30, false), (630, 0, false)] {
+        let mut scene = Scene::new(100, 4);
+        assert!([0, 30].into_iter().all(|second| scene.at(second, &[85; 3]).can_help));
+        assert_eq!(scene.at(second, &[85, 85, 85, new_node]).can_help, can_help, "{new_node} at {second} s");
+    }
+}
+
+#[test]
 fn a_node_is_added_only_if_the_others_run_and_have_no_room() {
     assert_eq!(Scene::new(100, 5).sustained(&[85, 75, 70]).step, Some(Step::Replicas(4)));
     for used in [[99, 99, 99, 0], [99, 99, 99, 30], [85, 55, 55, 55]] {

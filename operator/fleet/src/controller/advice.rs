@@ -41,7 +41,8 @@ impl<H: Home> Controller<H> {
         for (node, status) in statuses.iter().filter(|(node, _)| is_advised(node)) {
             let Some(uri) = self.watches.heard_at(node) else { continue };
             let remedy = remedies.get(node).copied();
-            let is_relieved = remedy == Some(Remedy::AwaitRelief) || self.scalers.paces(node);
+            let expects_room = remedy == Some(Remedy::AwaitRelief) || self.scalers.paces(node);
+            let is_relieved = self.prefixes.needs_relief(node, expects_room);
             let is_urgent = !status.tiers_full.is_empty() || is_relieved || leaves(node);
             let interval = if is_urgent || is_outage { URGENT_INTERVAL } else { INTERVAL };
             let (_, delivery) = self.advice.entry(node.clone()).or_insert_with(|| (remedy, Periodic::default()));

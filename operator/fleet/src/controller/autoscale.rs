@@ -23,6 +23,11 @@ impl Scalers {
         self.0.values().any(|(_, decision)| decision.paced.iter().any(|paced| paced == node))
     }
 
+    /// Whether a pool may still get room by growing.
+    pub(super) fn can_help(&self, pool: &str) -> bool {
+        self.0.get(pool).is_some_and(|(_, decision)| decision.can_help)
+    }
+
     /// Sets or removes the condition ScalingLimited. `changed` has the objects whose status differs from the `stored` one.
     pub(super) fn describe(&self, stored: &[Object], changed: &mut Vec<Object>, now: Timestamp) {
         let about = CapacityCondition::ScalingLimited.as_str();

@@ -15,6 +15,7 @@ mod cutover;
 mod damage;
 mod demo;
 mod edge;
+mod eviction;
 mod expiry;
 mod failover;
 mod full_tiers;
