@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use thermocline_proto::{BULK_METADATA, v1};
-use tonic::{Request, Streaming, metadata::MetadataValue};
+use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{
     Client, Routing,
@@ -38,9 +38,18 @@ impl Client {
     /// Replaces keys with typed records, and returns the length of the last one's collection.
     #[doc(hidden)]
     pub async fn import_records(&self, records: &[v1::TypedRecord], is_bulk: bool) -> Result<u64, Error> {
+        let has_field_expiries =
+            records.iter().flat_map(|record| &record.elements).any(|field| field.expires_at_ms != 0);
         let send = |line: Arc<KvLine>, header, within| {
             let request = v1::ImportRequest { header: Some(header), records: records.to_vec() };
-            async move { line.transfer().import(import_request(request, within, is_bulk)).await }
+            async move {
+                let response = line.transfer().import(import_request(request, within, is_bulk)).await?;
+                if has_field_expiries && !response.get_ref().keeps_field_expiries {
+                    let problem = "it has stored hash fields without their TTLs; upgrade the nodes and import again";
+                    return Err(Status::failed_precondition(problem));
+                }
+                Ok(response)
+            }
         };
         let span = KeySpan::around(records.iter().map(|record| &record.key));
         self.refresh_import_route(&span.low);

@@ -68,6 +68,7 @@ impl Spool {
                 self.bytes += bytes.len();
             }
             self.file.write_all(&element.score.to_ne_bytes()).map_err(explained)?;
+            self.file.write_all(&element.expires_at_ms.to_ne_bytes()).map_err(explained)?;
         }
         self.head.length += elements.len() as u64;
         Ok(())
@@ -110,9 +111,15 @@ impl Parts {
     }
 
     fn read_element(&mut self) -> io::Result<CollectionElement> {
-        let (name, value, mut score) = (self.read_bytes()?, self.read_bytes()?, [0; 8]);
+        let (name, value, mut score, mut expiry) = (self.read_bytes()?, self.read_bytes()?, [0; 8], [0; 8]);
         self.file.read_exact(&mut score)?;
-        Ok(CollectionElement { name, value, score: f64::from_ne_bytes(score) })
+        self.file.read_exact(&mut expiry)?;
+        Ok(CollectionElement {
+            name,
+            value,
+            score: f64::from_ne_bytes(score),
+            expires_at_ms: u64::from_ne_bytes(expiry),
+        })
     }
 
     fn read_bytes(&mut self) -> io::Result<Bytes> {

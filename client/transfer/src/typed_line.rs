@@ -46,6 +46,7 @@ struct Line {
 enum Element {
     Member(TextField),
     Field(TextField, TextField),
+    Expiring(TextField, TextField, u64),
     Scored(TextField, f64),
     /// JSON has no infinite numbers.
     Infinite(TextField, &'static str),
@@ -55,6 +56,9 @@ impl Element {
     fn new(of: ValueType, element: &CollectionElement) -> Self {
         let name = TextField::of(&element.name);
         match of {
+            ValueType::Hash if element.expires_at_ms != 0 => {
+                Self::Expiring(name, TextField::of(&element.value), element.expires_at_ms)
+            }
             ValueType::Hash | ValueType::Stream => Self::Field(name, TextField::of(&element.value)),
             ValueType::SortedSet if element.score.is_finite() => Self::Scored(name, element.score),
             ValueType::SortedSet => Self::Infinite(name, if element.score > 0.0 { "inf" } else { "-inf" }),

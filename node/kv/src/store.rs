@@ -303,6 +303,12 @@ impl Store {
         Ok(())
     }
 
+    /// Waits for [`runs_v3_programs`](Self::runs_v3_programs) as long as a new cluster needs.
+    pub async fn require_v3_programs(&self) -> Result<()> {
+        self.require_v2_programs().await?;
+        self.dispatcher.await_feature(Feature::RedisProgramsV3).await
+    }
+
     /// Whether a leader may be of 0.2.0, which changes every watch token that it evicts.
     pub fn limits_watch_tokens(&self) -> bool {
         !self.dispatcher.has_feature(Feature::NodeSessions)

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::args::Args;
 use crate::error::{Error, Result};
-use crate::handlers::{GROUPS, V2_GROUPS};
+use crate::handlers::{GROUPS, V2_GROUPS, V3_GROUPS};
 use crate::subcommands::{self, Subcommand};
 use crate::transaction::Transaction;
 use crate::{Reply, parse_integer};
@@ -55,7 +55,8 @@ pub struct Command {
     foreign_key: ForeignKey,
     is_dynamic: fn(&[Bytes]) -> bool,
     subcommands: &'static [Subcommand],
-    needs_v2: bool,
+    /// The first program version that has the command.
+    version: u8,
     may_block: bool,
     pub(crate) is_internal: bool,
     pub(crate) handler: Handler,
@@ -76,7 +77,7 @@ pub(crate) const fn read(name: &'static str, arity: i32, handler: Handler) -> Co
         foreign_key: |_| None,
         is_dynamic: |_| false,
         subcommands: &[],
-        needs_v2: false,
+        version: 1,
         may_block: false,
         is_internal: false,
         handler,
@@ -165,7 +166,13 @@ impl Command {
     /// Whether builds that know only program version 1 lack the command.
     #[doc(hidden)]
     pub fn needs_v2(&self) -> bool {
-        self.needs_v2
+        self.version >= 2
+    }
+
+    /// Whether only a program of version 3 runs the command.
+    #[doc(hidden)]
+    pub fn needs_v3(&self) -> bool {
+        self.version >= 3
     }
 
     /// Whether the command can wait for data.
@@ -232,9 +239,9 @@ impl Command {
 
 static BY_NAME: LazyLock<Vec<Command>> = LazyLock::new(|| {
     let mut all = Vec::new();
-    for (groups, needs_v2) in [(GROUPS, false), (V2_GROUPS, true)] {
+    for (groups, version) in [(GROUPS, 1), (V2_GROUPS, 2), (V3_GROUPS, 3)] {
         for (group, commands) in groups {
-            all.extend(commands.iter().map(|command| Command { group, needs_v2, ..*command }));
+            all.extend(commands.iter().map(|command| Command { group, version, ..*command }));
         }
     }
     all.sort_by_key(|command| command.name);

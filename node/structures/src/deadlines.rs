@@ -3,7 +3,7 @@
 //! Version 1 code is rewritten before it runs, to commands that every build knows. Version 2 code carries the rules, which then
 //! also cover the calls of scripts.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -67,23 +67,26 @@ impl DeadlineRules {
     }
 
     pub(crate) fn rewrite(&self, args: Vec<Bytes>) -> Result<Vec<Bytes>> {
-        let Some(expiry) = Expiry::of(&args) else { return Ok(args) };
-        if !expiry.is_relative {
-            return self.refusal(expiry.millis).map_or(Ok(args), |reason| Err(format!("ERR {reason}").into()));
+        let expiry = Expiry::of(&args);
+        let absolute = expiry.as_ref().filter(|expiry| !expiry.is_relative).map(|expiry| expiry.millis);
+        if let Some(reason) = loaded_deadlines(&args).chain(absolute).find_map(|at_ms| self.refusal(at_ms)) {
+            return Err(format!("ERR {reason}").into());
         }
-        let Some(origin_ms) = self.ttl_origin_ms else { return Ok(args) };
+        let Some((expiry, origin_ms)) = expiry.filter(|expiry| expiry.is_relative).zip(self.ttl_origin_ms) else {
+            return Ok(args);
+        };
         let at = Bytes::from(origin_ms.saturating_add(expiry.millis).to_string());
         Ok(match (expiry.form, args.as_slice()) {
             (Form::Setex, [_, key, _, value]) => vec!["set".into(), key.clone(), value.clone(), "pxat".into(), at],
-            (Form::Expire, [_, key, _, flags @ ..]) => [&["pexpireat".into(), key.clone(), at], flags].concat(),
+            (Form::Expire { absolute }, [_, key, _, rest @ ..]) => [&[absolute.into(), key.clone(), at], rest].concat(),
             (Form::Restore, [name, key, _, payload, options @ ..]) => {
                 [&[name.clone(), key.clone(), at, payload.clone(), "absttl".into()], options].concat()
             }
-            (Form::Options { first, unit }, _) => {
+            (Form::Options { within, unit }, _) => {
                 let (mut rewritten, mut rest) = (Vec::new(), args.iter().enumerate());
                 while let Some((index, arg)) = rest.next() {
                     // The option may repeat. Its last amount counts.
-                    if index >= first && arg.eq_ignore_ascii_case(unit.as_bytes()) && rest.next().is_some() {
+                    if within.contains(&index) && arg.eq_ignore_ascii_case(unit.as_bytes()) && rest.next().is_some() {
                         rewritten.extend(["pxat".into(), at.clone()]);
                     } else {
                         rewritten.push(arg.clone());
@@ -102,20 +105,26 @@ pub fn sets_expiry(code: &Bytes) -> bool {
 }
 
 fn has_expiry(step: &Step) -> bool {
-    matches!(step, Step::Command(args) if Expiry::of(args).is_some())
+    matches!(step, Step::Command(args) if Expiry::of(args).is_some() || loaded_deadlines(args).next().is_some())
+}
+
+/// The deadlines of the fields that an import adds.
+fn loaded_deadlines(args: &[Bytes]) -> impl Iterator<Item = u64> {
+    let fields = args.get(2..).filter(|_| args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"hload")));
+    let deadlines = fields.unwrap_or_default().iter().skip(2).step_by(3);
+    deadlines.filter_map(|word| u64::try_from(parse_integer(word)?).ok()).filter(|at_ms| *at_ms != 0)
 }
 
 /// Where a command has its expiry.
-#[derive(Clone, Copy)]
 enum Form {
     /// `SETEX key amount value`
     Setex,
-    /// `EXPIRE key amount flags`
-    Expire,
+    /// `EXPIRE key amount flags`. The `absolute` command takes Unix milliseconds.
+    Expire { absolute: &'static str },
     /// `RESTORE key amount payload options`
     Restore,
-    /// After the option `unit`, among the options from the index `first` on.
-    Options { first: usize, unit: &'static str },
+    /// After the option `unit`, among the options `within` these indexes.
+    Options { within: Range<usize>, unit: &'static str },
 }
 
 struct Expiry {
@@ -128,19 +137,24 @@ impl Expiry {
     /// `None` also for an amount that is invalid or not positive, which means the same at any time.
     fn of(args: &[Bytes]) -> Option<Self> {
         let command = lookup(args.first()?).filter(|command| command.accepts(args.len()))?;
+        let expire = Form::Expire { absolute: if command.group == "hash" { "hpexpireat" } else { "pexpireat" } };
         let (form, unit, amount) = match command.name {
             "setex" => (Form::Setex, "ex", args.get(2)?),
             "psetex" => (Form::Setex, "px", args.get(2)?),
-            "expire" => (Form::Expire, "ex", args.get(2)?),
-            "pexpire" => (Form::Expire, "px", args.get(2)?),
-            "expireat" => (Form::Expire, "exat", args.get(2)?),
-            "pexpireat" => (Form::Expire, "pxat", args.get(2)?),
+            "expire" | "hexpire" => (expire, "ex", args.get(2)?),
+            "pexpire" | "hpexpire" => (expire, "px", args.get(2)?),
+            "expireat" | "hexpireat" => (expire, "exat", args.get(2)?),
+            "pexpireat" | "hpexpireat" => (expire, "pxat", args.get(2)?),
             "restore" => {
                 let is_absolute = args.iter().skip(4).any(|option| option.eq_ignore_ascii_case(b"absttl"));
                 (Form::Restore, if is_absolute { "pxat" } else { "px" }, args.get(2)?)
             }
-            "set" => last_option(args, 3)?,
-            "getex" => last_option(args, 2)?,
+            "set" => last_option(args, 3..args.len())?,
+            "getex" => last_option(args, 2..args.len())?,
+            "hgetex" | "hsetex" => {
+                let options = args.iter().skip(2).position(|word| word.eq_ignore_ascii_case(b"fields"))?;
+                last_option(args, 2..2 + options)?
+            }
             _ => return None,
         };
         let millis = parse_integer(amount)?.checked_mul(if unit.starts_with('p') { 1 } else { 1000 })?;
@@ -150,17 +164,17 @@ impl Expiry {
 }
 
 /// `None` if the options mix units, which is a syntax error.
-fn last_option(args: &[Bytes], first: usize) -> Option<(Form, &'static str, &Bytes)> {
-    let (mut options, mut found) = (args.iter().skip(first), None);
+fn last_option(args: &[Bytes], within: Range<usize>) -> Option<(Form, &'static str, &Bytes)> {
+    let (mut options, mut found) = (args.get(within.clone())?.iter(), None);
     while let Some(option) = options.next() {
         let mut units = ["ex", "px", "exat", "pxat"].into_iter();
         let Some(unit) = units.find(|unit| option.eq_ignore_ascii_case(unit.as_bytes())) else { continue };
-        if found.is_some_and(|(_, earlier, _)| earlier != unit) {
+        if found.is_some_and(|(earlier, _)| earlier != unit) {
             return None;
         }
-        found = Some((Form::Options { first, unit }, unit, options.next()?));
+        found = Some((unit, options.next()?));
     }
-    found
+    found.map(|(unit, amount)| (Form::Options { within, unit }, unit, amount))
 }
 
 #[cfg(test)]
@@ -214,6 +228,24 @@ mod tests {
         assert_eq!(rules.rewrite(words("restore k 7 p replace")), Ok(words("restore k 507 p absttl replace")));
         assert_eq!(rules.rewrite(words("restore k 0 p")), Ok(words("restore k 0 p")));
         assert!(rules.rewrite(words("restore k 60 p ABSTTL")).is_err());
+    }
+
+    #[test]
+    fn the_deadlines_of_fields_follow_the_same_rules() {
+        let rules = DeadlineRules { ttl_origin_ms: Some(500), refused: Some((50..=100, "no".to_owned())) };
+        for (line, rewritten) in [
+            ("hexpire h 7 nx fields 1 f", "hpexpireat h 7500 nx fields 1 f"),
+            ("hpexpire h 0 fields 1 f", "hpexpire h 0 fields 1 f"),
+            ("hgetex fields px 7 fields 2 px 1", "hgetex fields pxat 507 fields 2 px 1"),
+            ("hsetex h fnx ex 7 fields 1 ex 9", "hsetex h fnx pxat 7500 fields 1 ex 9"),
+            ("hsetex h fields 1 pxat 60", "hsetex h fields 1 pxat 60"),
+            ("hload h 60 60 0", "hload h 60 60 0"),
+        ] {
+            assert_eq!(rules.rewrite(words(line)), Ok(words(rewritten)));
+        }
+        for line in ["hpexpireat h 60 fields 1 f", "hsetex h pxat 60 fields 1 f v", "hload h a 1 0 b 2 60"] {
+            assert!(rules.rewrite(words(line)).is_err(), "{line}");
+        }
     }
 
     #[test]

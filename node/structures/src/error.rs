@@ -49,6 +49,8 @@ impl Error {
     pub(crate) const NUMKEYS: Self = Self::new("ERR numkeys should be greater than 0");
     pub(crate) const NEGATIVE_LIMIT: Self = Self::new("ERR LIMIT can't be negative");
     pub(crate) const CORRUPT: Self = Self::new("ERR the records of this collection are corrupt or incomplete");
+    pub(crate) const NEEDS_V3: Self =
+        Self::new("ERR this command needs the feature redis-programs-v3; finish the upgrade of all nodes");
     pub(crate) const VALUE_TOO_LARGE: Self = Self::limit(VALUE_EXCEEDED);
     pub(crate) const NAME_TOO_LONG: Self = Self::limit("ERR key exceeds the limit of 65536 bytes");
     pub(crate) const REPLY_TOO_LARGE: Self = Self::limit(REPLY_EXCEEDED);

@@ -92,6 +92,17 @@ pub fn evicted(events: u16, database: u8, name: &Bytes) -> Vec<Publication> {
     publications(events, database, name, (EVICTED, "evicted"))
 }
 
+/// The messages for a hash whose expired fields were reclaimed. It `is_gone` if those were its last ones.
+pub fn fields_expired(events: u16, database: u8, name: &Bytes, is_gone: bool) -> Vec<Publication> {
+    let caused = [(EXPIRED, "hexpired")].into_iter().chain(is_gone.then_some(DEL));
+    caused.flat_map(|event| publications(events, database, name, event)).collect()
+}
+
+/// Whether an event that a command has noted is one of a hash, and not of a stream.
+pub(crate) fn is_of_hash(event: &str) -> bool {
+    event.starts_with('h')
+}
+
 /// One put or delete of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Written {
@@ -103,7 +114,7 @@ pub(crate) struct Written {
     pub created: bool,
 }
 
-/// The messages of a successful command. `noted` has the keys and names of the stream events that its words do not imply.
+/// The messages of a successful command. `noted` has the keys and names of the events that its words do not imply.
 pub(crate) fn messages(
     events: u16,
     command: &Command,
@@ -112,6 +123,10 @@ pub(crate) fn messages(
     noted: &[(Bytes, &'static str)],
 ) -> Vec<Publication> {
     let mut caused: Vec<_> = written.iter().filter(|key| key.created).map(|key| (key, (NEW, "new"))).collect();
+    let (of_hashes, of_streams): (Vec<_>, Vec<_>) = noted.iter().partition(|(_, event)| is_of_hash(event));
+    for (name, event) in of_hashes {
+        caused.extend(written.iter().find(|key| key.name == name).map(|key| (key, (HASH, *event))));
+    }
     caused.extend(transfer_events(command, words, written).unwrap_or_else(|| {
         let of_key = |key| key_events(command, words, key).into_iter().flatten().map(move |event| (key, event));
         written.iter().flat_map(of_key).collect()
@@ -119,7 +134,9 @@ pub(crate) fn messages(
     let mut messages: Vec<_> =
         caused.into_iter().flat_map(|(key, event)| publications(events, key.database, &key.name, event)).collect();
     if let Some(Written { database, .. }) = written.first() {
-        messages.extend(noted.iter().flat_map(|(name, event)| publications(events, *database, name, (STREAM, event))));
+        messages.extend(
+            of_streams.into_iter().flat_map(|(name, event)| publications(events, *database, name, (STREAM, event))),
+        );
     }
     messages
 }
@@ -172,6 +189,8 @@ fn own_event(command: &Command, words: &[Bytes]) -> Option<Event> {
         "bitfield" => (STRING, "setbit"),
         "pfmerge" => (STRING, "pfadd"),
         "hmset" | "hsetnx" => (HASH, "hset"),
+        "hgetdel" => (HASH, "hdel"),
+        "hexpire" | "hexpireat" | "hgetex" | "hpersist" | "hpexpire" | "hpexpireat" | "hsetex" => return None,
         "sort" => (LIST, "sortstore"),
         "lpushx" => (LIST, "lpush"),
         "rpushx" => (LIST, "rpush"),

@@ -88,6 +88,8 @@ fn resolve(words: &[Bytes]) -> error::Result<&'static Command> {
 
 /// Runs a command of the program or of a script. The caller has checked its arity.
 pub(crate) fn dispatch(tx: &mut Transaction<'_>, command: &Command, words: &[Bytes]) -> error::Result<Reply> {
+    // The caller of an internal command has checked the feature.
+    ensure(tx.is_v3() || !command.needs_v3() || command.is_internal, Error::NEEDS_V3)?;
     command.key_args(words).try_for_each(|name| tx.validate_name(name))?;
     tx.notifying(command, words, |tx| match &tx.context.rules {
         Some(rules) => {
@@ -162,6 +164,14 @@ impl<R: Records> Records for Erased<'_, R> {
 
     fn before_long_work(&mut self) -> error::Result<()> {
         self.records.before_long_work().map_err(|error| self.fail(error))
+    }
+
+    fn field_clock(&mut self, key: &[u8]) -> error::Result<Option<u64>> {
+        self.records.field_clock(key).map_err(|error| self.fail(error))
+    }
+
+    fn note_deadline(&mut self, at_ms: u64) {
+        self.records.note_deadline(at_ms);
     }
 }
 

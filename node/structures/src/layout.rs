@@ -3,6 +3,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::error::{self, Error, ensure};
+use crate::field_expiry::Deadlines;
 use crate::limits::{MAX_ELEMENTS, MAX_KEY_BYTES};
 use crate::wire::{leading_u64, put_len, take_len};
 use crate::{Entry, Kind, Reply};
@@ -17,6 +18,8 @@ const HEAD_VERSION: u8 = 1;
 const INLINE: u8 = 0;
 const EXTERNAL: u8 = 1;
 const PACKED: u8 = 2;
+/// A flag in the storage byte: [`Deadlines`] follow the length.
+const HAS_DEADLINES: u8 = 0x10;
 
 /// The type of a collection. The discriminants are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +36,7 @@ pub enum Type {
     Stream = 5,
 }
 
-/// The fixed fields of a head. Those after `generation` are stored only if it is set.
+/// The fixed fields of a head. Those from `packed` to `scores` are stored only with a `generation`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub of: Type,
@@ -48,11 +51,22 @@ pub(crate) struct Header {
     pub first: u64,
     /// The lowest and highest encoded score of a sorted set. Scans start there, past the tombstones of earlier pops.
     pub scores: (u64, u64),
+    /// Set if a field of a hash has a deadline.
+    pub deadlines: Option<Deadlines>,
 }
 
 impl Header {
     pub(crate) fn empty(of: Type) -> Self {
-        Self { of, len: 0, generation: None, packed: false, largest: 0, first: 1 << 63, scores: (u64::MAX, 0) }
+        Self {
+            of,
+            len: 0,
+            generation: None,
+            packed: false,
+            largest: 0,
+            first: 1 << 63,
+            scores: (u64::MAX, 0),
+            deadlines: None,
+        }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -61,8 +75,9 @@ impl Header {
             Some(_) if self.packed => PACKED,
             Some(_) => EXTERNAL,
         };
-        let mut out = vec![HEAD_VERSION, self.of as u8, storage];
+        let mut out = vec![HEAD_VERSION, self.of as u8, storage | self.deadlines.map_or(0, |_| HAS_DEADLINES)];
         put_len(&mut out, self.len);
+        self.deadlines.iter().for_each(|deadlines| deadlines.encode(&mut out));
         if let Some(generation) = self.generation {
             out.put_u64(generation);
             out.put_u32(self.largest);
@@ -81,12 +96,16 @@ impl Header {
     /// Consumes a header. It rejects lengths and positions that arithmetic could overflow on.
     pub(crate) fn decode(input: &mut impl Buf) -> Option<Self> {
         input.try_get_u8().ok().filter(|version| *version == HEAD_VERSION)?;
-        let (tag, storage) = (input.try_get_u8().ok()?, input.try_get_u8().ok()?);
+        let (tag, mut storage) = (input.try_get_u8().ok()?, input.try_get_u8().ok()?);
         let of = [Type::Hash, Type::Set, Type::SortedSet, Type::List, Type::Stream]
             .into_iter()
             .find(|of| *of as u8 == tag)?;
         let mut header =
             Self { len: take_len(input).filter(|len| (1..=MAX_ELEMENTS).contains(len))?, ..Self::empty(of) };
+        if of == Type::Hash && storage & HAS_DEADLINES != 0 {
+            header.deadlines = Some(Deadlines::decode(input, header.len)?);
+            storage &= !HAS_DEADLINES;
+        }
         match storage {
             INLINE => return Some(header),
             EXTERNAL | PACKED => header.packed = storage == PACKED,

@@ -18,6 +18,8 @@ mod error;
 #[doc(hidden)]
 pub mod events;
 mod execute;
+#[doc(hidden)]
+pub mod field_expiry;
 mod glob;
 mod handlers;
 #[doc(hidden)]

@@ -67,6 +67,16 @@ pub trait Records {
     fn before_long_work(&mut self) -> Result<(), Self::Error> {
         Ok(())
     }
+
+    /// The time by which the fields of the hash at `key` expire: that of its shard. `None` if the program runs at that time.
+    #[doc(hidden)]
+    fn field_clock(&mut self, _key: &[u8]) -> Result<Option<u64>, Self::Error> {
+        Ok(None)
+    }
+
+    /// The program has hidden a hash's field because this deadline has passed, or relies on the field until it does.
+    #[doc(hidden)]
+    fn note_deadline(&mut self, _at_ms: u64) {}
 }
 
 /// The result of a program.

@@ -10,6 +10,7 @@ const NOW_MS: u64 = 1_700_000_000_000;
 struct Database {
     memory: Memory,
     programs: u64,
+    elapsed_ms: u64,
 }
 
 impl Database {
@@ -19,7 +20,7 @@ impl Database {
         let options = Options { is_v3: true, events: u16::MAX, ..Options::default() };
         let mut program = Program::with_options(Protocol::Resp3, self.programs, 0, &options);
         program.push(words);
-        let Ok(effects) = run(&program.encode(), NOW_MS + self.programs, &mut self.memory);
+        let Ok(effects) = run(&program.encode(), NOW_MS + self.elapsed_ms, &mut self.memory);
         assert!(effects.changes.is_empty() || !program.is_read_only(), "{words:?}");
         self.memory.apply(effects.changes);
         let replies = Output::decode(effects.reply).replies;
@@ -73,6 +74,7 @@ pub fn program(input: &[u8]) {
         let command = words.first().and_then(|name| lookup(name));
         if command.is_some_and(|command| command.group != "scripting" && command.name != "xload") {
             database.call(&words);
+            database.elapsed_ms += 1;
         }
     }
     database.check_round_trip();

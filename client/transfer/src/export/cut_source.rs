@@ -59,39 +59,48 @@ impl CutSource {
             }
             let typed = TypedRecord { key, expires_at_ms, ..TypedRecord::default() };
             if of == RecordType::Collection {
-                return self.collection(typed, value).await.map(Some);
+                match self.collection(typed, value).await? {
+                    None => continue,
+                    found => return Ok(found),
+                }
             }
             return Ok(Some(Exported::Record(TypedRecord { r#type: ValueType::String.into(), value, ..typed })));
         }
         Ok(None)
     }
 
-    async fn collection(&mut self, mut typed: TypedRecord, head: Bytes) -> Result<Exported, SourceError> {
+    /// `None` for a hash whose fields have all expired.
+    async fn collection(&mut self, mut typed: TypedRecord, head: Bytes) -> Result<Option<Exported>, SourceError> {
         let Some(head) = Head::parse(head) else {
-            return Ok(Exported::Unreadable { key: typed.key, reason: UNKNOWN_TYPE });
+            return Ok(Some(Exported::Unreadable { key: typed.key, reason: UNKNOWN_TYPE }));
         };
         typed.set_type(value_type(head.of()));
+        typed.expires_at_ms = head.key_expiry(typed.expires_at_ms);
         if self.omit_elements {
-            return Ok(Exported::Record(typed));
+            return Ok(Some(Exported::Record(typed)));
         }
         let mut spool = Spool::new(typed)?;
-        match head.record_prefix(&spool.head().key) {
+        let expired = match head.record_prefix(&spool.head().key) {
             Some(prefix) => self.read_elements(&head, &prefix, &mut spool).await?,
-            None => spool.append(&api_elements(head.inline_elements()))?,
-        }
-        Ok(Exported::collection(spool, head.element_count()))
+            None => append_live(&mut spool, head.inline_elements(), self.snapshot.time_ms())?,
+        };
+        let length = head.element_count().saturating_sub(expired);
+        Ok((length > 0).then(|| Exported::collection(spool, length)))
     }
 
-    async fn read_elements(&mut self, head: &Head, prefix: &Bytes, spool: &mut Spool) -> Result<(), SourceError> {
+    /// Returns the number of expired fields, which it leaves out.
+    async fn read_elements(&mut self, head: &Head, prefix: &Bytes, spool: &mut Spool) -> Result<u64, SourceError> {
+        let (now_ms, mut expired) = (self.snapshot.time_ms(), 0);
         while self.records.next_if(|record| is_element(record) && record.key < *prefix).await?.is_some() {}
         // Elements normally follow their head. If another key lies between, a second reader fetches them.
         let is_apart = self.records.peek().await?.is_some_and(|record| record.key < *prefix);
         let mut second = is_apart.then(|| Records::of(&self.snapshot, prefix.clone()..elements_end(&spool.head().key)));
         let records = second.as_mut().unwrap_or(&mut self.records);
         while let Some(record) = records.next_if(|record| is_element(record) && record.key.starts_with(prefix)).await? {
-            spool.append(&api_elements(head.record_elements(record.key.slice(prefix.len()..), record.value)))?;
+            expired +=
+                append_live(spool, head.record_elements(record.key.slice(prefix.len()..), record.value), now_ms)?;
         }
-        Ok(())
+        Ok(expired)
     }
 }
 
@@ -132,6 +141,10 @@ fn is_element(record: &TieredRecord) -> bool {
     record.r#type() == RecordType::Element
 }
 
-fn api_elements(elements: Vec<Element>) -> Vec<CollectionElement> {
-    elements.into_iter().map(|Element { name, value, score }| CollectionElement { name, value, score }).collect()
+/// Returns the number of expired fields, which it leaves out.
+fn append_live(spool: &mut Spool, mut elements: Vec<Element>, now_ms: u64) -> std::io::Result<u64> {
+    let expired = elements.extract_if(.., |element| element.has_expired(now_ms)).count() as u64;
+    let convert =
+        |Element { name, value, score, expires_at_ms }| CollectionElement { name, value, score, expires_at_ms };
+    spool.append(&elements.into_iter().map(convert).collect::<Vec<_>>()).map(|()| expired)
 }

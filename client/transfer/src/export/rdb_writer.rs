@@ -189,8 +189,8 @@ fn end_file(writer: FileWriter<BufWriter<File>>, header: &Header) -> io::Result<
     Ok((file, version))
 }
 
-fn portable(CollectionElement { name, value, score }: CollectionElement) -> Element {
-    Element { name, value, score }
+fn portable(CollectionElement { name, value, score, expires_at_ms }: CollectionElement) -> Element {
+    Element { name, value, score, expires_at_ms }
 }
 
 fn skip_unnamed(value: &Value, tally: &Tally) {

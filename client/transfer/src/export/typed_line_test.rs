@@ -36,16 +36,17 @@ fn collection(of: ValueType, elements: Vec<CollectionElement>) -> TypedRecord {
 }
 
 fn element(name: impl Into<Bytes>, value: &'static str, score: f64) -> CollectionElement {
-    CollectionElement { name: name.into(), value: value.into(), score }
+    CollectionElement { name: name.into(), value: value.into(), score, expires_at_ms: 0 }
 }
 
 #[test]
 fn the_lines_are_those_of_the_manual() {
     let session = TypedRecord { key: "session".into(), value: "x".into(), ..collection(ValueType::String, Vec::new()) };
     let scores = vec![element("bob", "", 1.5), element(vec![0xff], "", f64::INFINITY)];
+    let code = CollectionElement { expires_at_ms: 1_893_456_000_000, ..element("code", "417", 0.0) };
     for record in [
         TypedRecord { expires_at_ms: 1_893_456_000_000, ..session },
-        TypedRecord { key: "user:1".into(), ..collection(ValueType::Hash, vec![element("name", "Ada", 0.0)]) },
+        TypedRecord { key: "user:1".into(), ..collection(ValueType::Hash, vec![element("name", "Ada", 0.0), code]) },
         TypedRecord { key: "scores".into(), ..collection(ValueType::SortedSet, scores) },
     ] {
         let line = written(record);
@@ -71,6 +72,8 @@ fn an_invalid_line_is_refused_with_its_cause() {
         (r#""string","value":"","expiresAtMs":-1}"#, "whole number"),
         (r#""string"}"#, "no field named either value"),
         (r#""hash","length":2,"value":"x"}"#, "no field named elements"),
+        (r#""hash","elements":[["f","v",1893456000]]}"#, "UNIX TIME IN MILLISECONDS"),
+        (r#""zset","elements":[["m",1,1893456000000]]}"#, "element 1"),
         (r#""set","elements":[]}"#, "at least one element"),
         (r#""set","elements":["a",null]}"#, "element 2"),
         (r#""hash","elements":[["a"]]}"#, "[FIELD, VALUE]"),

@@ -79,22 +79,32 @@ fn field<'a>(object: &Object<'a>, wanted: &str) -> Result<Option<&'a str>, Strin
     }
 }
 
-/// Tools that hold a column with gaps as floats write `12.0`.
 fn number(object: &Object<'_>, name: &str) -> Result<Option<u64>, String> {
     let Some(text) = field(object, name)? else { return Ok(None) };
+    let invalid =
+        || format!("{name} is {}; it must be a whole number from 0 to 2^63 - 1", excerpt(text.trim_matches('"')));
+    whole_number(text).map(Some).ok_or_else(invalid)
+}
+
+/// Tools that hold a column with gaps as floats write `12.0`.
+fn whole_number(text: &str) -> Option<u64> {
     let digits = text.trim_matches('"');
-    let number = digits.strip_suffix(".0").unwrap_or(digits).parse::<i64>().ok().and_then(|n| u64::try_from(n).ok());
-    number
-        .map(Some)
-        .ok_or_else(|| format!("{name} is {}; it must be a whole number from 0 to 2^63 - 1", excerpt(digits)))
+    u64::try_from(digits.strip_suffix(".0").unwrap_or(digits).parse::<i64>().ok()?).ok()
 }
 
 fn element(of: ValueType, text: &str) -> Option<CollectionElement> {
     if matches!(of, ValueType::Set | ValueType::List) {
         return Some(CollectionElement { name: bytes(text)?, ..CollectionElement::default() });
     }
-    let (name, second): (&RawValue, &RawValue) = serde_json::from_str(text).ok()?;
-    let named = CollectionElement { name: bytes(name.get())?, ..CollectionElement::default() };
+    let (name, second, expires_at_ms) = match serde_json::from_str::<Vec<&RawValue>>(text).ok()?[..] {
+        [name, second] => (name, second, 0),
+        [name, value, expiry] if of == ValueType::Hash => match expiry.get() {
+            "null" => (name, value, 0),
+            expiry => (name, value, whole_number(expiry).filter(|at_ms| *at_ms >= EARLIEST_EXPIRY_MS)?),
+        },
+        _ => return None,
+    };
+    let named = CollectionElement { name: bytes(name.get())?, expires_at_ms, ..CollectionElement::default() };
     Some(match of {
         ValueType::Hash | ValueType::Stream => CollectionElement { value: bytes(second.get())?, ..named },
         _ => CollectionElement { score: score(second.get())?, ..named },
@@ -125,7 +135,7 @@ fn score(text: &str) -> Option<f64> {
 
 fn element_syntax(of: ValueType) -> String {
     let shape = match of {
-        ValueType::Hash => "[FIELD, VALUE], each",
+        ValueType::Hash => "[FIELD, VALUE] or [FIELD, VALUE, UNIX TIME IN MILLISECONDS], the first two each",
         ValueType::Stream => "[NAME, VALUE], each",
         ValueType::SortedSet => r#"[MEMBER, SCORE], the score a number, "inf" or "-inf", and the member"#,
         _ => "one member,",

@@ -144,7 +144,11 @@ impl TypedPages {
     ) -> Result<Option<Unfinished>, EngineError> {
         let head = Head::parse(head);
         if let Some(head) = &head {
-            part.length = head.element_count();
+            part.length = head.element_count().saturating_sub(self.expired_fields(&part.key, head, page)?);
+            part.expires_at_ms = head.key_expiry(part.expires_at_ms);
+            if part.length == 0 {
+                return Ok(None);
+            }
             let listed = COLLECTION_TYPES.into_iter().find(|(of, _)| *of == head.of());
             part.set_type(listed.map_or(v1::ValueType::Unspecified, |(_, value_type)| value_type));
         }
@@ -153,36 +157,58 @@ impl TypedPages {
                 let collection = Unfinished { head, part, prefix_bytes: prefix.len(), rest: KeyRange::prefix(&prefix) };
                 return self.read_elements(collection, page);
             }
-            part.elements = head.inline_elements().into_iter().map(api_element).collect();
+            part.elements = self.live(head.inline_elements()).collect();
             page.read_bytes += part.elements.len() * OVERHEAD_BYTES;
         }
         page.records.push(part);
         Ok(None)
     }
 
-    /// Adds the next part of a collection, with at least one element record if there is one.
+    fn expired_fields(&self, key: &[u8], head: &Head, page: &mut TypedPage) -> Result<u64, EngineError> {
+        if !head.has_deadlines() {
+            return Ok(0);
+        }
+        let mut expired = head.inline_elements().iter().filter(|field| field.has_expired(self.clock_ms)).count() as u64;
+        if let Some(counts) = head.count_keys(key, self.clock_ms).and_then(|keys| KeyRange::new(keys.start, keys.end)) {
+            for found in self.snapshot.peek_scan(&counts, unlimited()) {
+                let (key, record) = found?;
+                page.count(&key, &record);
+                expired += head.expired_count(&key, record.value.into(), self.clock_ms);
+            }
+        }
+        Ok(expired)
+    }
+
+    fn live(&self, elements: Vec<Element>) -> impl Iterator<Item = v1::CollectionElement> {
+        elements.into_iter().filter(|element| !element.has_expired(self.clock_ms)).map(api_element)
+    }
+
+    /// Adds the next part of a collection, with at least one element record if there is one. Expired fields can fill a page without one.
     fn read_elements(
         &self,
         mut collection: Unfinished,
         page: &mut TypedPage,
     ) -> Result<Option<Unfinished>, EngineError> {
-        let mut part = collection.part.clone();
+        let (mut part, has_deadlines) = (collection.part.clone(), collection.head.has_deadlines());
         for found in self.snapshot.peek_scan(&collection.rest, unlimited()) {
             let (key, record) = found?;
-            if page.is_full() && !part.elements.is_empty() {
+            if page.is_full() && (has_deadlines || !part.elements.is_empty()) {
                 (part.more, collection.rest) = (true, collection.rest.from_key(&key));
                 break;
             }
             page.count(&key, &record);
             if record.value.attributes().record_type == RecordType::Element {
                 let suffix = key.slice(collection.prefix_bytes..);
-                part.elements
-                    .extend(collection.head.record_elements(suffix, record.value.into()).into_iter().map(api_element));
+                part.elements.extend(self.live(collection.head.record_elements(suffix, record.value.into())));
             }
         }
         collection.part.offset += part.elements.len() as u64;
+        // After the last live field, only expired ones follow.
+        part.more &= !has_deadlines || collection.part.offset < part.length;
         let unfinished = part.more.then_some(collection);
-        page.records.push(part);
+        if !(part.more && part.elements.is_empty()) {
+            page.records.push(part);
+        }
         Ok(unfinished)
     }
 }
@@ -192,6 +218,6 @@ fn unlimited() -> ScanOptions {
     ScanOptions { max_lifetime: Duration::MAX, ..ScanOptions::default() }
 }
 
-fn api_element(Element { name, value, score }: Element) -> v1::CollectionElement {
-    v1::CollectionElement { name, value, score }
+fn api_element(Element { name, value, score, expires_at_ms }: Element) -> v1::CollectionElement {
+    v1::CollectionElement { name, value, score, expires_at_ms }
 }

@@ -42,7 +42,7 @@ pub(super) fn evaluate(call: &Call, state: &Checkpoint, records: Vec<(Bytes, Cac
     // Expiries are times of the shards' clocks, which the edge knows only from the TTLs.
     let expiring = entries().filter(|(_, ttl_ms)| *ttl_ms > 0);
     let now_ms = expiring.map(|(entry, ttl_ms)| entry.expires_at_ms.saturating_sub(ttl_ms)).min().unwrap_or(0);
-    let options = Options { database: state.database, scale: 1, ..Options::default() };
+    let options = Options { database: state.database, scale: 1, is_v3: true, ..Options::default() };
     let mut program = Program::with_options(state.protocol, 0, 0, &options);
     program.push(&call.words);
     let effects = run(&program.encode(), now_ms, &mut Known(records.into_iter().collect())).ok()?;
@@ -61,6 +61,11 @@ impl Records for Known {
     }
 
     fn scan(&mut self, _: &[u8], _: &[u8], _: bool, _: usize) -> Result<Vec<(Bytes, Entry)>, NotCached> {
+        Err(NotCached)
+    }
+
+    /// The edge does not know by which time a hash's fields expire.
+    fn field_clock(&mut self, _: &[u8]) -> Result<Option<u64>, NotCached> {
         Err(NotCached)
     }
 

@@ -13,16 +13,23 @@ use crate::error::Result;
 use crate::layout::Type;
 use crate::mix::hash;
 use crate::parse_integer;
+use crate::portable::Element;
 use crate::transaction::Transaction;
 
 pub(super) const TAG: u8 = b'm';
 /// Leaves 53 bits, so that clients that parse cursors as doubles lose nothing.
 const HASH_SHIFT: u32 = 11;
+/// The number of hashes.
+pub(super) const BUCKETS: u64 = 1 << (u64::BITS - HASH_SHIFT);
 /// Extra members read for a sample, which evens out the gaps between hashes.
 const SAMPLE_MARGIN: usize = 16;
 
+pub(super) fn bucket_of(name: &[u8]) -> u64 {
+    hash(name) >> HASH_SHIFT
+}
+
 fn subkey(name: &[u8]) -> [u8; 9] {
-    numbered(TAG, hash(name) >> HASH_SHIFT)
+    numbered(TAG, bucket_of(name))
 }
 
 fn find(items: &[Item], name: &Bytes) -> Option<Bytes> {
@@ -43,12 +50,18 @@ pub(super) fn replace(items: &mut Vec<Item>, name: &Bytes, value: Option<Bytes>)
 
 impl Collection {
     pub(crate) fn get(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<Option<Bytes>> {
+        if self.has_deadlines() {
+            return Ok(self.field(tx, name)?.map(|field| field.value));
+        }
         self.charge_lookup(tx, name)?;
         Ok(if self.is_inline() { find(&self.inline, name) } else { find(&self.get_bucket(tx, &subkey(name))?, name) })
     }
 
-    /// Adds or updates a member, and returns whether it is new.
+    /// Adds or updates a member, and returns whether it is new. A field loses its deadline.
     pub(crate) fn insert(&mut self, tx: &mut Transaction<'_>, name: &Bytes, value: Bytes) -> Result<bool> {
+        if self.has_deadlines() {
+            return self.insert_field(tx, Element::field(name.clone(), value, 0));
+        }
         let added = self.update(tx, name, Some(value))?.is_none();
         self.header.len += usize::from(added);
         // As in Redis, writing a field's current value still aborts the transactions that watch the hash.
@@ -64,6 +77,12 @@ impl Collection {
         names: impl IntoIterator<Item = &'a Bytes>,
     ) -> Result<usize> {
         let mut removed = 0;
+        if self.has_deadlines() {
+            for name in names {
+                removed += usize::from(self.replace_field(tx, name, None)?.is_some());
+            }
+            return Ok(removed);
+        }
         for name in names {
             removed += usize::from(self.update(tx, name, None)?.is_some());
         }
@@ -72,7 +91,7 @@ impl Collection {
         Ok(removed)
     }
 
-    fn charge_lookup(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<()> {
+    pub(super) fn charge_lookup(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<()> {
         tx.charge(self.inline.len().div_ceil(64), name.len())
     }
 
@@ -106,6 +125,9 @@ impl Collection {
 
     /// The next cursor, 0 at the end, and about `count` members from `cursor` on. An inline collection returns all.
     pub(crate) fn scan(&self, tx: &mut Transaction<'_>, cursor: u64, count: usize) -> Result<(u64, Vec<Item>)> {
+        if self.has_deadlines() {
+            return self.scan_fields(tx, cursor, count);
+        }
         if self.is_inline() {
             tx.charge(self.len(), 0)?;
             return Ok((0, self.inline_in_reply_order()));
@@ -154,6 +176,9 @@ impl Collection {
     /// Candidates for a sample: the members that follow a random hash, wrapping around at the end.
     fn pool(&self, tx: &mut Transaction<'_>, count: usize) -> Result<Vec<Item>> {
         let size = count.saturating_mul(2).saturating_add(SAMPLE_MARGIN);
+        if self.has_deadlines() {
+            return self.field_pool(tx, size);
+        }
         if self.is_inline() || size >= self.len() {
             return self.items(tx);
         }

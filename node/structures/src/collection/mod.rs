@@ -1,9 +1,10 @@
 //! Collections in their three representations: inline in the head, a record for each element, or [`packed`].
 //!
 //! This module hides the representation from the commands. [`members`] gives access by name, [`sorted`] by score and
-//! rank, [`list`] by index, and [`ordered`] by ranges of names.
+//! rank, [`list`] by index, [`ordered`] by ranges of names, and [`fields`] with deadlines.
 
 mod elements;
+mod fields;
 mod list;
 mod members;
 mod ordered;
@@ -13,13 +14,16 @@ mod runs;
 mod sorted;
 #[cfg(test)]
 mod tests;
+mod timeline;
 
 use std::cell::RefCell;
 
 use bytes::Bytes;
 
+pub(crate) use fields::{bucket_fields, decode_fields};
 pub(crate) use ordered::MAX_NAME_BYTES;
 pub(crate) use sorted::{Position, Score, Window};
+pub(crate) use timeline::{count_subkeys, decode_counts};
 
 use crate::error::{Error, Result, ensure};
 use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type, element_key};
@@ -38,7 +42,9 @@ pub(crate) struct Collection {
     /// The stored key of the head.
     key: Bytes,
     header: Header,
+    /// The key's own expiry. The head's record may expire earlier, with the last field.
     expires_at_ms: u64,
+    expiry: fields::Expiry,
     /// The items in insertion or list order, or sorted in a stream, unless the header has a generation.
     inline: Vec<Item>,
     /// It was not read from a head.
@@ -58,6 +64,7 @@ impl Collection {
             key: tx.stored(name),
             header: Header::empty(of),
             expires_at_ms: 0,
+            expiry: fields::Expiry::default(),
             inline: Vec::new(),
             created: true,
             changed: false,
@@ -88,13 +95,15 @@ impl Collection {
         let inline = decode_items(head.value)?;
         tx.charge(inline.len() / 4, 0)?;
         ensure(inline.len() == if header.generation.is_some() { 0 } else { header.len }, Error::CORRUPT)?;
-        Ok(Self {
+        let mut collection = Self {
             header,
             inline,
             expires_at_ms: head.expires_at_ms,
             created: false,
             ..Self::empty(tx, key, header.of)
-        })
+        };
+        collection.open_deadlines(tx)?;
+        Ok(collection)
     }
 
     /// Replaces the value at `key` with a collection of `items`, and returns their number. Names must be distinct,
@@ -121,6 +130,7 @@ impl Collection {
         self.header.of
     }
 
+    /// The number of stored items. [`live_len`](Self::live_len) leaves out the expired fields of a hash.
     pub(crate) fn len(&self) -> usize {
         self.header.len
     }
@@ -138,6 +148,7 @@ impl Collection {
         match (self.of(), self.is_inline()) {
             (Type::Stream, _) => "stream",
             (Type::Set, true) if self.inline.iter().all(|item| parse_integer(&item.0).is_some()) => "intset",
+            (Type::Hash, _) if self.has_deadlines() => "hashtable",
             (_, true) => "listpack",
             (Type::Hash | Type::Set, false) => "hashtable",
             (Type::SortedSet, false) => "skiplist",
@@ -157,12 +168,12 @@ impl Collection {
 
     /// The number of elements that so many items take outside the head.
     fn elements_for(&self, items: usize) -> usize {
-        items.saturating_mul(if self.of() == Type::SortedSet { 2 } else { 1 })
+        items.saturating_mul(if self.of() == Type::SortedSet || self.has_deadlines() { 2 } else { 1 })
     }
 
     /// All items. Those of lists, sorted sets and streams are in order.
     pub(crate) fn items(&self, tx: &mut Transaction<'_>) -> Result<Vec<Item>> {
-        tx.check_budget(self.len())?;
+        tx.check_budget(self.len().saturating_sub(self.volatile_len()))?;
         match self.of() {
             Type::List => Ok(self.slice(tx, 0..self.len())?.into_iter().map(bare).collect()),
             Type::SortedSet => {
@@ -183,6 +194,7 @@ impl Collection {
         self.changed |= !self.is_empty();
         self.header = Header::empty(self.of());
         self.inline.clear();
+        self.expiry = fields::Expiry::default();
         self.buffer.take();
     }
 
@@ -190,6 +202,9 @@ impl Collection {
     pub(crate) fn save(mut self, tx: &mut Transaction<'_>) -> Result<()> {
         if !self.changed {
             return Ok(());
+        }
+        if !self.is_empty() {
+            self.settle_deadlines(tx)?;
         }
         if self.is_empty() {
             return tx.delete(&self.name);
@@ -200,11 +215,11 @@ impl Collection {
         self.flush(tx)?;
         self.narrow_scores(tx)?;
         ensure(self.inline.len() <= MAX_UNSPILLED_ELEMENTS, Error::TOO_MANY_UNSPILLED)?;
-        let value = encode_items(self.header.encode(), &self.inline);
+        let (value, expires_at_ms) = self.encode_head();
         if self.created && matches!(self.of(), Type::List | Type::SortedSet | Type::Stream) {
             tx.wake(&self.name);
         }
-        tx.put(&self.name, Entry::new(Kind::Collection, value, self.expires_at_ms))
+        tx.put(&self.name, Entry::new(Kind::Collection, value, expires_at_ms))
     }
 
     fn can_spill(&self, tx: &Transaction<'_>) -> bool {
@@ -216,11 +231,14 @@ impl Collection {
     /// Moves the inline items to element records of a new generation.
     fn spill_if_large(&mut self, tx: &mut Transaction<'_>) -> Result<()> {
         let large = self.inline.len() > MAX_INLINE_ELEMENTS || payload_bytes(&self.inline) > MAX_INLINE_BYTES;
-        if !(large && self.can_spill(tx)) {
+        if !(large && self.can_spill(tx)) || self.expiry.is_maintenance {
             return Ok(());
         }
         self.start_generation(tx);
-        let items = std::mem::take(&mut self.inline);
+        let mut items = std::mem::take(&mut self.inline);
+        if self.of() == Type::Hash {
+            items = self.write_volatile(tx, items)?;
+        }
         match self.of() {
             Type::List => self.write_from(tx, 0, items.into_iter().map(|(element, _)| element)),
             Type::Stream => self.write_ordered(tx, items),

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{Collection, listing_tag, members};
+use super::{Collection, listing_tag, members, timeline};
 use crate::error::Result;
 use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type};
 use crate::limits::{CHANGE_OVERHEAD_BYTES, MAX_INLINE_ELEMENTS};
@@ -40,19 +40,32 @@ impl Collection {
 
     pub(super) fn all_subkeys(&self) -> Vec<Subkeys> {
         let by_name = (self.of() == Type::SortedSet).then_some(members::TAG);
-        by_name.into_iter().chain([listing_tag(self.of())]).map(|tag| vec![tag]..vec![tag + 1]).collect()
+        let [counts, index] =
+            [timeline::COUNTS_TAG, timeline::INDEX_TAG].map(|tag| self.has_deadlines().then_some(tag));
+        let tags = [counts, by_name, Some(listing_tag(self.of())), index];
+        tags.into_iter().flatten().map(|tag| vec![tag]..vec![tag + 1]).collect()
     }
 
     /// Replaces the value at `name` with a copy of the collection, including its expiry.
     pub(crate) fn copy_to(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<()> {
         let mut copy =
             Self { header: self.header, expires_at_ms: self.expires_at_ms, ..Self::empty(tx, name, self.of()) };
-        if !tx.is_v2() || self.is_inline() || self.len() <= MAX_INLINE_ELEMENTS || !copy.can_spill(tx) {
+        let is_by_item = !tx.is_v2() || self.is_inline() || self.len() <= MAX_INLINE_ELEMENTS || !copy.can_spill(tx);
+        if self.has_deadlines() && (is_by_item || self.has_few_live_fields(tx)?) {
+            return self.copy_fields_to(tx, name);
+        }
+        if is_by_item {
             let items = self.items(tx)?;
             return Self::store(tx, name, self.of(), items, self.expires_at_ms).map(drop);
         }
         copy.fill_from(tx, self, self.all_subkeys(), keep_all)?;
         copy.save(tx)
+    }
+
+    /// Whether a copy of the live fields is small, and saves more than half of the work.
+    fn has_few_live_fields(&self, tx: &mut Transaction<'_>) -> Result<bool> {
+        let live = self.live_len(tx)?;
+        Ok(live <= self.len() / 2 && self.generation_bytes(live) <= MAX_RENEWAL_BYTES)
     }
 
     /// Keeps `len` items: the elements in `subkeys`, with the values that `filter` returns for them.

@@ -38,9 +38,23 @@ fn commands_cause_the_events_of_redis() {
         ("BLMPOP 0 2 a l LEFT COUNT 2; ZMPOP 1 z MAX", "lpop l, del l, zpopmax z, del z"),
         ("SMOVE s a m0; SINTERSTORE a s", "srem s, del s, sadd a, del a"),
         ("ZADD z 1 incr; ZADD z XX INCR 1 m0; SORT l ALPHA STORE a", "zadd z, zincr z, sortstore a"),
+        ("HEXPIRE h 5 FIELDS 2 m0 m0; HPERSIST h FIELDS 1 m0; HPERSIST h FIELDS 1 m0", "hexpire h, hpersist h"),
+        ("HSETEX h EX 5 FIELDS 1 a 1; HGETEX h PERSIST FIELDS 1 a", "hset h, hexpire h, hpersist h"),
+        ("HSETEX a EX 0 FIELDS 1 a 1; HGETEX h FIELDS 1 m0", "hset a, hexpire a, hexpired a, del a"),
+        ("HGETEX h EX 0 FIELDS 1 m0; HSET h a 1; HGETDEL h FIELDS 1 a", "hexpired h, del h, hset h, hdel h, del h"),
         ("XADD x 1 f v; XADD x MAXLEN 1 2 f v", "xadd x, xadd x, xtrim x"),
         ("XGROUP CREATE x g $ MKSTREAM; XREADGROUP GROUP g c STREAMS x >", "xgroup-create x, xgroup-createconsumer x"),
     ] {
         assert_eq!(published(&mut Database::filled(1), "EA", script), expected, "{script}");
+    }
+}
+
+#[test]
+fn a_write_that_drops_an_expired_field_reports_it() {
+    for len in [2, 200] {
+        let mut database = Database::filled(len);
+        database.call("HPEXPIRE h 1 FIELDS 1 m0");
+        database.now_ms += 1;
+        assert_eq!(published(&mut database, "Eh", "HDEL h m0; HINCRBY h m0 1"), "hexpired h, hincrby h");
     }
 }

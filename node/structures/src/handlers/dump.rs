@@ -65,7 +65,12 @@ fn dump(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         rdb::dump_string(&entry.value)
     } else {
         let collection = Collection::decode(tx, key, entry)?;
-        rdb::dump_collection(collection.of(), elements(tx, &collection)?).map_err(|_| Error::CORRUPT)?
+        let elements = elements(tx, &collection)?;
+        // The last field of a hash has just expired.
+        if elements.is_empty() && collection.has_deadlines() {
+            return Ok(Reply::Null);
+        }
+        rdb::dump_collection(collection.of(), elements).map_err(|_| Error::CORRUPT)?
     };
     Ok(Reply::Bulk(payload))
 }
@@ -92,6 +97,10 @@ fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         _ if has_expired && exists => tx.delete(key)?,
         _ if has_expired => {}
         Restored::String(value) => tx.put(key, Entry::new(Kind::Plain, value, expires_at_ms))?,
+        Restored::Collection(Type::Hash, items) => {
+            let fields = items.into_iter().map(|(name, value)| Element::field(name, value, 0));
+            Collection::store_fields(tx, key, fields.collect(), expires_at_ms)?;
+        }
         Restored::Collection(of, items) => drop(Collection::store(tx, key, of, items, expires_at_ms)?),
     }
     Ok(Reply::OK)
@@ -100,13 +109,17 @@ fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 fn parse(tx: &mut Transaction<'_>, payload: &[u8]) -> Result<Restored> {
     tx.charge(0, payload.len())?;
     let (mut items, mut budget) = (Vec::new(), Ok(()));
-    let parsed =
-        rdb::parse_value(payload, tx.now_ms.unsigned_abs(), tx.is_v3(), &mut |of, Element { name, value, score }| {
+    let parsed = rdb::parse_value(
+        payload,
+        tx.now_ms.unsigned_abs(),
+        tx.is_v3(),
+        &mut |of, Element { name, value, score, .. }| {
             let bytes = name.len() + value.len();
             budget = tx.charge(1, bytes).and_then(|()| tx.hold(1, bytes));
             items.push((name, if of == Type::SortedSet { Score::new(score).encode() } else { value }));
             if budget.is_ok() { Ok(()) } else { Err(rdb::Error::TooLarge) }
-        });
+        },
+    );
     budget?;
     match parsed {
         Ok(Value::String(value)) => Ok(Restored::String(value)),

@@ -10,6 +10,7 @@ use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type::Hash;
 use crate::number::{add_decimals, parse_double, parse_integer};
+use crate::portable::Element;
 use crate::transaction::Transaction;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -56,13 +57,18 @@ fn hsetnx(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
     if shared::member(tx, args, Hash)?.is_some() { Ok(Reply::Integer(0)) } else { hset(tx, args) }
 }
 
+/// A field that an increment changes. It keeps its deadline.
+fn counter(tx: &mut Transaction<'_>, hash: &Collection, name: &Bytes) -> Result<Element> {
+    Ok(hash.field(tx, name)?.unwrap_or_else(|| Element::field(name.clone(), ZERO, 0)))
+}
+
 fn hincrby(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     const NOT_INTEGER: Error = Error::new("ERR hash value is not an integer");
     let (key, field, delta) = (args.bytes()?, args.bytes()?, args.integer()?);
     let mut hash = Collection::open(tx, key, Hash)?;
-    let current = parse_integer(&hash.get(tx, field)?.unwrap_or(ZERO)).ok_or(NOT_INTEGER)?;
-    let sum = current.checked_add(delta).ok_or(Error::OVERFLOW)?;
-    hash.insert(tx, field, sum.to_string().into())?;
+    let current = counter(tx, &hash, field)?;
+    let sum = parse_integer(&current.value).ok_or(NOT_INTEGER)?.checked_add(delta).ok_or(Error::OVERFLOW)?;
+    hash.insert_field(tx, Element { value: sum.to_string().into(), ..current })?;
     hash.save(tx)?;
     Ok(Reply::Integer(sum))
 }
@@ -71,10 +77,10 @@ fn hincrbyfloat(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, field, delta) = (args.bytes()?, args.bytes()?, args.bytes()?);
     ensure(parse_double(delta).ok_or(Error::NOT_FLOAT)?.is_finite(), Error::new("ERR value is NaN or Infinity"))?;
     let mut hash = Collection::open(tx, key, Hash)?;
-    let current = hash.get(tx, field)?.unwrap_or(ZERO);
-    ensure(parse_double(&current).is_some(), Error::new("ERR hash value is not a float"))?;
-    let sum = Bytes::from(add_decimals(&current, delta).ok_or(NOT_FINITE)?);
-    hash.insert(tx, field, sum.clone())?;
+    let current = counter(tx, &hash, field)?;
+    ensure(parse_double(&current.value).is_some(), Error::new("ERR hash value is not a float"))?;
+    let sum = Bytes::from(add_decimals(&current.value, delta).ok_or(NOT_FINITE)?);
+    hash.insert_field(tx, Element { value: sum.clone(), ..current })?;
     hash.save(tx)?;
     Ok(Reply::Bulk(sum))
 }

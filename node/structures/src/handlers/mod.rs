@@ -5,6 +5,7 @@ mod bitmaps;
 mod blocking;
 mod dump;
 mod expiry;
+mod field_ttls;
 mod geo;
 mod hashes;
 mod hyperloglog;
@@ -51,3 +52,6 @@ pub(crate) const V2_GROUPS: &[(&str, &[crate::Command])] = &[
     ("hyperloglog", hyperloglog::COMMANDS),
     ("geo", geo::COMMANDS),
 ];
+
+/// Commands that program version 2 lacks.
+pub(crate) const V3_GROUPS: &[(&str, &[crate::Command])] = &[("hash", field_ttls::COMMANDS)];

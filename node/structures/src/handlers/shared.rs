@@ -17,7 +17,7 @@ pub(super) const SAMPLING: &str = "In a large collection, one call samples among
 const MAX_SCAN_COUNT: usize = 10_000;
 
 pub(super) fn len(tx: &mut Transaction<'_>, mut args: Args<'_>, of: Type) -> Result<Reply> {
-    Ok(Reply::count(Collection::open(tx, args.bytes()?, of)?.len()))
+    Ok(Reply::count(Collection::open(tx, args.bytes()?, of)?.live_len(tx)?))
 }
 
 pub(super) fn remove(tx: &mut Transaction<'_>, mut args: Args<'_>, of: Type) -> Result<Reply> {

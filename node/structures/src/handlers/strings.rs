@@ -7,6 +7,7 @@ use super::shared::{DECIMAL_ARITHMETIC, NOT_FINITE};
 use crate::args::Args;
 use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, VALUE_EXCEEDED, ensure};
+use crate::field_expiry::key_expiry;
 use crate::limits::MAX_VALUE_BYTES;
 use crate::number::{add_decimals, index_range, parse_double, parse_integer};
 use crate::transaction::Transaction;
@@ -104,7 +105,7 @@ fn set(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         return Ok(value_reply(previous.filter(|_| get)));
     }
     if keep_ttl && let Some(previous) = &previous {
-        entry.expires_at_ms = previous.expires_at_ms;
+        entry.expires_at_ms = key_expiry(previous);
     }
     match deadline {
         Some(deadline) => put_until(tx, key, entry, deadline)?,

@@ -62,7 +62,7 @@ impl<R: Read> ValueReader<'_, R> {
             return Ok(());
         }
         self.field_ttls += u64::from(expires_at_ms.is_some());
-        self.emit(Type::Hash, Element { name, value, score: 0.0 })
+        self.emit(Type::Hash, Element::field(name, value, 0))
     }
 
     fn fields_with(&mut self, read: impl Fn(&mut Input<R>) -> Result<(Bytes, Bytes, Option<u64>)>) -> Result<()> {

@@ -169,7 +169,7 @@ impl<R: Read> ValueReader<'_, R> {
     }
 
     fn item(&mut self, (name, value): Item) -> Result<()> {
-        self.emit(Type::Stream, Element { name, value, score: 0.0 })
+        self.emit(Type::Stream, Element { name, value, ..Element::default() })
     }
 }
 

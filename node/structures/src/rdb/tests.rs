@@ -48,7 +48,7 @@ fn summary((key, elements): &(Key, Vec<Element>)) -> String {
         Value::Unsupported(reason) => return reason.to_string(),
         Value::Collection { of, .. } => *of,
     };
-    let show = |Element { name, value, score }: &Element| match of {
+    let show = |Element { name, value, score, .. }: &Element| match of {
         Type::Hash => format!("{}={}", text(name), text(value)),
         Type::SortedSet => format!("{}={score}", text(name)),
         _ => text(name),

@@ -1,6 +1,7 @@
 //! Tests through [`run`]. Replies are compared with Valkey's in `tests/cluster`.
 
 mod databases;
+mod field_ttls;
 mod format;
 mod large;
 mod portable;

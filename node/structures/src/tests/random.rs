@@ -80,7 +80,7 @@ fn v2_calls(random: &mut Random, payload: &Bytes) -> Vec<Vec<Bytes>> {
 
 /// Values of all types in database 1, with all notifications enabled.
 fn v2_database(len: usize) -> Database {
-    let options = Options { database: 1, events: u16::MAX, ..Options::default() };
+    let options = Options { database: 1, events: u16::MAX, is_v3: true, ..Options::default() };
     let mut database = Database { options, ..Database::default() }.fill(len);
     let entries: String = (1..=len).map(|n| format!("XADD x {n}-1 f v; ")).collect();
     assert!(!database.call(&format!("SET k 10 EX 100; {entries}{SETUP}")).contains("ERR"));

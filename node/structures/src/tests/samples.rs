@@ -2,7 +2,7 @@
 
 /// Creates what the samples need besides [`Database::fill`](super::Database::fill) and the entries of the stream `x`.
 pub(super) const SETUP: &str = "XGROUP CREATE x g 0; XREADGROUP GROUP g c COUNT 2 STREAMS x >; PFADD p a b c; \
-                                GEOADD o 13 38 m0 15 37 m1";
+                                GEOADD o 13 38 m0 15 37 m1; HEXPIRE h 100 FIELDS 2 m0 m2";
 
 /// One call per line. `PAYLOAD` stands for the reply of a `DUMP`.
 pub(super) const SAMPLES: &str = "\
@@ -38,6 +38,18 @@ georadiusbymember o m0 200 km desc storedist d
 georadiusbymember_ro o m0 200 km withhash
 geosearch o fromlonlat 15 37 bybox 400 400 km asc count 2
 geosearchstore d o frommember m0 byradius 200 km storedist
+hexpire h 1 lt fields 2 m0 m1
+hexpireat h 1 xx fields 2 m0 m1
+hexpiretime h fields 2 m0 m1
+hgetdel h fields 2 m0 m1
+hgetex h px 1 fields 2 m0 m1
+hpersist h fields 2 m0 m1
+hpexpire h 70 fields 2 m0 m1
+hpexpireat h 9223372036854775807 gt fields 1 m0
+hpexpiretime h fields 1 m0
+hpttl h fields 1 m0
+hsetex h fxx ex 70 fields 2 m0 1 m1 2
+httl h fields 1 m0
 getbit k 1
 memory usage x samples 1
 move x 2

@@ -66,9 +66,10 @@ impl Transaction<'_> {
         result
     }
 
-    /// Reports a stream event that the words of the command do not imply.
+    /// Reports an event of a stream or hash that the words of the command do not imply. That of a hash does not repeat.
     pub(crate) fn notify(&mut self, name: &Bytes, event: &'static str) {
-        if self.context.options.events != 0 {
+        let is_known = || self.causes.noted.iter().any(|noted| (&noted.0, noted.1) == (name, event));
+        if self.context.options.events != 0 && !(events::is_of_hash(event) && is_known()) {
             self.causes.noted.push((name.clone(), event));
         }
     }

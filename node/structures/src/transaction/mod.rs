@@ -140,6 +140,15 @@ impl<'a> Transaction<'a> {
         self.records.before_long_work()
     }
 
+    /// See [`Records::field_clock`].
+    pub(crate) fn field_clock(&mut self, key: &[u8]) -> Result<u64> {
+        Ok(self.records.field_clock(key)?.unwrap_or_else(|| self.now_ms.unsigned_abs()))
+    }
+
+    pub(crate) fn note_deadline(&mut self, at_ms: u64) {
+        self.records.note_deadline(at_ms);
+    }
+
     pub(crate) fn get_record(&mut self, key: &[u8]) -> Result<Option<Entry>> {
         self.charge(1, key.len())?;
         let entry = match self.overlay.changes.get(key) {

@@ -1,4 +1,6 @@
-//! Copies one key with its TTL. Collections are read and written in pages.
+//! Copies one key with its TTL, and those of its fields. Collections are read and written in pages.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use redis::{Pipeline, pipe};
@@ -29,8 +31,6 @@ pub(super) enum Outcome {
     Copied,
     /// A list, sorted set or stream was copied, but changed between two pages.
     Torn,
-    /// A hash was copied without the TTLs of this many fields.
-    WithoutFieldTtls(u64),
     /// The key expired or was deleted after the scan.
     Gone,
     Skipped(String),
@@ -69,7 +69,7 @@ pub(super) struct Copier {
     pub target: Connection,
     pub import: Import,
     /// Whether the source may have hash fields with a TTL.
-    pub counts_field_ttls: bool,
+    pub has_field_ttls: bool,
 }
 
 impl Copier {
@@ -88,7 +88,6 @@ impl Copier {
                 let problem = "changed while it was copied, so it may lack or repeat elements; stop its writers";
                 self.import.tally.warn(&format!("{} {problem}", label()));
             }
-            Outcome::WithoutFieldTtls(fields) => self.import.tally.drop_field_ttls(&label(), fields),
             Outcome::Skipped(reason) => self.import.tally.skip(label(), reason),
         }
         Ok(())
@@ -150,7 +149,6 @@ impl Copier {
     async fn copy_collection(&self, collection: Collection, key: &[u8], to: &[u8]) -> Result<Outcome, Failure> {
         let (command, width) = collection.writer();
         let (mut cursor, mut started, mut last, mut is_torn) = (0, false, Vec::new(), false);
-        let mut field_ttls = 0;
         let abandoned = loop {
             let Page { mut arguments, next, ttl_ms } = self.read_page(collection, key, cursor).await?;
             if matches!(collection, Collection::SortedSet | Collection::List) {
@@ -166,26 +164,25 @@ impl Copier {
             if largest > MAX_ELEMENT_BYTES {
                 break Outcome::Skipped("one of its elements exceeds 8 MiB".to_owned());
             }
-            if self.counts_field_ttls && collection == Collection::Hash && !arguments.is_empty() {
-                field_ttls += self.count_field_ttls(key, &arguments).await?;
-            }
             for elements in arguments.chunks(width * WRITE_BYTES.div_ceil(largest)) {
                 let mut write = pipe();
                 if !std::mem::replace(&mut started, true) {
                     write.cmd("DEL").arg(to);
                 }
-                write.cmd(command).arg(to).arg(elements);
+                if self.has_field_ttls && collection == Collection::Hash {
+                    self.add_fields(&mut write, key, to, elements).await?;
+                } else {
+                    write.cmd(command).arg(to).arg(elements);
+                }
                 if ttl_ms > 0 {
                     write.cmd("PEXPIRE").arg(to).arg(ttl_ms);
                 }
-                self.write(&write).await?;
+                if !write.is_empty() {
+                    self.write(&write).await?;
+                }
             }
             if next == 0 {
-                return Ok(match field_ttls {
-                    0 if is_torn => Outcome::Torn,
-                    0 => Outcome::Copied,
-                    _ => Outcome::WithoutFieldTtls(field_ttls),
-                });
+                return Ok(if is_torn { Outcome::Torn } else { Outcome::Copied });
             }
             cursor = next;
         };
@@ -217,12 +214,30 @@ impl Copier {
         Ok(Page { arguments, next: if is_full { end - 1 } else { 0 }, ttl_ms })
     }
 
-    /// `arguments` has the fields and values of one page.
-    async fn count_field_ttls(&self, key: &[u8], arguments: &[Vec<u8>]) -> Result<u64, Failure> {
+    /// Adds the commands that write fields with the TTLs that they have now. `arguments` alternates between fields and values.
+    async fn add_fields(
+        &self,
+        write: &mut Pipeline,
+        key: &[u8],
+        to: &[u8],
+        arguments: &[Vec<u8>],
+    ) -> Result<(), Failure> {
         let fields: Vec<_> = arguments.iter().step_by(2).collect();
         let (ttls,): (Vec<i64>,) =
             self.source.query(pipe().cmd("HPTTL").arg((key, "FIELDS", fields.len(), fields))).await?;
-        Ok(ttls.into_iter().filter(|ttl_ms| *ttl_ms != PERSISTENT).count() as u64)
+        let mut by_ttl = BTreeMap::<_, Vec<_>>::new();
+        for (pair, ttl_ms) in arguments.chunks(2).zip(ttls) {
+            by_ttl.entry(ttl_ms).or_default().push(pair);
+        }
+        for (ttl_ms, pairs) in by_ttl {
+            match ttl_ms {
+                PERSISTENT => write.cmd("HSET").arg(to).arg(pairs),
+                1.. => write.cmd("HSETEX").arg((to, "PX", ttl_ms, "FIELDS", pairs.len())).arg(pairs),
+                // They have expired, or were deleted.
+                _ => continue,
+            };
+        }
+        Ok(())
     }
 
     pub(super) async fn write(&self, commands: &Pipeline) -> Result<(), Failure> {

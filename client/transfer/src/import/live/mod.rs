@@ -110,10 +110,10 @@ impl LiveImport {
             Some(inventory) => inventory,
             None => probe(&source, &import.tally).await,
         };
-        let (mut copiers, counts_field_ttls) = (Vec::new(), inventory.has_field_ttls);
+        let (mut copiers, has_field_ttls) = (Vec::new(), inventory.has_field_ttls);
         for _ in 0..import.concurrency.max(1) {
             let (source, target) = (from.connect(timeout).await?, to.connect(write_timeout).await?);
-            copiers.push(Copier { source, target, import: import.clone(), counts_field_ttls });
+            copiers.push(Copier { source, target, import: import.clone(), has_field_ttls });
         }
         warn_of_layout(&import.tally, inventory.is_cluster_node, selected, to_database);
         Ok(Self { import, source, target, copiers: copiers.into(), inventory, selected })

@@ -209,10 +209,10 @@ impl RdbSource<'_> {
     }
 }
 
-fn spool(elements: &mut Option<Spool>, Element { name, value, score }: Element) -> std::io::Result<()> {
+fn spool(elements: &mut Option<Spool>, Element { name, value, score, expires_at_ms }: Element) -> std::io::Result<()> {
     let spool = match elements {
         Some(spool) => spool,
         None => elements.insert(Spool::new(TypedRecord::default())?),
     };
-    spool.append(&[CollectionElement { name, value, score }])
+    spool.append(&[CollectionElement { name, value, score, expires_at_ms }])
 }

@@ -38,6 +38,7 @@ impl Pair {
             "PEXPIRETIME",
             "GET",
             "HGETALL",
+            "HPEXPIRETIME FIELDS 4 a b c m1",
             "SMEMBERS",
             "LRANGE 0 -1",
             "ZRANGE 0 -1 WITHSCORES",

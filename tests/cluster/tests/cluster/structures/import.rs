@@ -161,7 +161,9 @@ fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()
     pair.valkey.pipeline(&extras.map(command))?;
     fill_stream(&mut pair.valkey)?;
     pair.valkey.pipeline(&[vec!["FUNCTION".into(), "LOAD".into(), LIBRARY.into()]])?;
-    expect(&mut import(), 6, &[r#""records": 51,"#, r#""skipped": 1,"#, "exceeds 8 MiB", "loses the TTL of 1"]);
+    expect(&mut import(), 6, &[r#""records": 51,"#, r#""skipped": 1,"#, "exceeds 8 MiB"]);
+    let ttl: u64 = str::from_utf8(&pair.ours.call("HTTL session FIELDS 1 a")?.items[0].text)?.parse()?;
+    assert!((9000..=9999).contains(&ttl), "{ttl}");
     assert_eq!(pair.ours.call("EXISTS huge k")?.text, b"0");
     pair.compare(&["GET ", "HGETALL session", "FCALL one 0", "SELECT 3", "GET k", "SELECT 0"].map(command))?;
     pair.compare(&STREAM_READS.map(command))?;

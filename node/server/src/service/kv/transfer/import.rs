@@ -13,6 +13,7 @@ use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
 use thermocline_shard::operation::{Change, Update, plain};
 use thermocline_shard::program::change_of;
+use thermocline_structures::field_expiry::completed;
 use thermocline_structures::portable::{self, Element, Head, Type};
 use thermocline_structures::{Program, Protocol, keys};
 use tonic::Status;
@@ -41,6 +42,9 @@ impl Importer<'_> {
         if records.iter().any(|record| record.r#type() == v1::ValueType::Stream || record.key.starts_with(keys::PREFIX))
         {
             self.plane.store.require_v2_programs().await?;
+        }
+        if records.iter().any(has_deadlines) {
+            self.plane.store.require_v3_programs().await?;
         }
         if let Some(part) = records.pop_if(|record| record.offset > 0) {
             return self.extend(part).await;
@@ -76,7 +80,12 @@ impl Importer<'_> {
             Progress::Conflict => return Err(changed(key)),
             Progress::Added => stored,
             Progress::Pending => {
-                let add = portable::add_command(key, of, part.elements.iter().cloned().map(element));
+                let elements = part.elements.iter().cloned().map(element);
+                let add = if head.has_deadlines() || has_deadlines(&part) {
+                    portable::load_command(key, elements)
+                } else {
+                    portable::add_command(key, of, elements)
+                };
                 let renew = vec!["PEXPIRE".into(), key.clone(), INCOMPLETE_TTL_MS.to_string().into()];
                 let replies = self.run_at(key, version, &[add, renew]).await?;
                 portable::length_after(of, stored, &replies).map_err(|cause| invalid(key, &cause))?
@@ -98,9 +107,11 @@ impl Importer<'_> {
             0 => vec!["PERSIST".into(), key.clone()],
             at_ms => vec!["PEXPIREAT".into(), key.clone(), at_ms.to_string().into()],
         };
-        let reply = self.run_at(key, version, &[command]).await?;
+        let end_of_load = head.has_deadlines().then(|| portable::load_command(key, []));
+        let commands: Vec<_> = [command].into_iter().chain(end_of_load).collect();
+        let reply = self.run_at(key, version, &commands).await?;
         match reply.strip_prefix(b"-") {
-            Some(error) => Err(invalid(key, String::from_utf8_lossy(error).trim_end())),
+            Some(error) => Err(invalid(key, String::from_utf8_lossy(error).lines().next().unwrap_or_default())),
             None => Ok(()),
         }
     }
@@ -153,8 +164,11 @@ fn check(records: &[v1::TypedRecord]) -> Result<(), Status> {
             return Err(Rejection::OwnKey { field: "records.key".to_owned() }.into());
         }
         let is_part = record.more || record.offset > 0;
+        let latest_ms =
+            record.elements.iter().map(|element| element.expires_at_ms).fold(record.expires_at_ms, u64::max);
         let cause = match record.r#type() {
-            _ if i64::try_from(record.expires_at_ms).is_err() => "expires_at_ms must be under 2^63",
+            _ if i64::try_from(latest_ms).is_err() => "expires_at_ms must be under 2^63",
+            of if of != v1::ValueType::Hash && has_deadlines(record) => "only the elements of a hash can expire",
             v1::ValueType::Unspecified => "its type is missing or unknown",
             v1::ValueType::String if is_part || !record.elements.is_empty() => "a string has no elements or parts",
             v1::ValueType::String => continue,
@@ -171,21 +185,26 @@ fn check(records: &[v1::TypedRecord]) -> Result<(), Status> {
 fn changes_of(records: Vec<(Bytes, v1::TypedRecord)>, random: fn() -> u64) -> Result<(u64, Vec<Change>), Status> {
     let (mut changes, mut length, mut bytes) = (BTreeMap::new(), 0, 0);
     for (shard_end, record) in records {
-        let expiry = Some(if record.more {
-            v1::Expiry { ttl_ms: INCOMPLETE_TTL_MS, at_ms: 0 }
-        } else {
-            v1::Expiry { ttl_ms: 0, at_ms: record.expires_at_ms }
-        });
+        let mut at_ms = record.expires_at_ms;
         let (of, key) = (collection_type(&record), record.key);
         let stored: Vec<Change> = if let Some(of) = of {
             let created = portable::create(&key, of, record.elements.into_iter().map(element), random(), &shard_end);
-            let (count, entries) = created.map_err(|cause| invalid(&key, &cause))?;
+            let (count, mut entries) = created.map_err(|cause| invalid(&key, &cause))?;
             length = count;
+            if let Some((_, head)) = entries.iter_mut().find(|(stored, _)| *stored == key && !record.more) {
+                *head = completed(head.clone(), at_ms);
+                at_ms = head.expires_at_ms;
+            }
             entries.into_iter().map(|(key, entry)| change_of((key, Some(entry)))).collect()
         } else {
             length = 0;
             vec![plain(key.clone(), Some(record.value))]
         };
+        let expiry = Some(if record.more {
+            v1::Expiry { ttl_ms: INCOMPLETE_TTL_MS, at_ms: 0 }
+        } else {
+            v1::Expiry { ttl_ms: 0, at_ms }
+        });
         for mut change in stored {
             bytes += change.key.len() + change.value.as_ref().map_or(0, Bytes::len) + CHANGE_OVERHEAD_BYTES;
             // Elements do not expire by themselves.
@@ -201,8 +220,12 @@ fn collection_type(record: &v1::TypedRecord) -> Option<Type> {
     COLLECTION_TYPES.into_iter().find(|(_, value_type)| *value_type == record.r#type()).map(|(of, _)| of)
 }
 
-fn element(v1::CollectionElement { name, value, score }: v1::CollectionElement) -> Element {
-    Element { name, value, score }
+fn has_deadlines(record: &v1::TypedRecord) -> bool {
+    record.elements.iter().any(|element| element.expires_at_ms != 0)
+}
+
+fn element(v1::CollectionElement { name, value, score, expires_at_ms }: v1::CollectionElement) -> Element {
+    Element { name, value, score, expires_at_ms }
 }
 
 fn changed(key: &[u8]) -> Status {
