@@ -1,7 +1,8 @@
 //! What a dry run finds out about the records to be restored, and whether a cluster can take them. Pure.
 
 use bytes::Bytes;
-use thermocline_proto::v1::{ClusterPlacement, TieredRecord};
+use thermocline_proto::v1::{ClusterPlacement, RecordType, TieredRecord};
+use thermocline_structures::field_expiry::Deadlines;
 
 use super::placement::data_nodes;
 use super::size;
@@ -44,6 +45,10 @@ impl Survey {
         self.records += load.len() as u64;
         load.retain(|record| !is_expired(record, now_ms));
         let expiries = load.iter().map(|record| record.expires_at_ms).filter(|expiry| *expiry != 0);
+        let heads = load.iter().filter(|record| record.r#type() == RecordType::Collection);
+        let fields = heads.filter_map(|head| Deadlines::of_head(&head.value)).filter(|all| all.latest_ms > now_ms);
+        // A head does not say which deadline follows one that has passed.
+        let expiries = expiries.chain(fields.map(|all| all.earliest_ms.max(now_ms + 1)));
         self.next_expiry_ms = expiries.chain(self.next_expiry_ms).min();
         let parts: Vec<&[u8]> = load.iter().flat_map(|record| [&record.key[..], &record.value[..]]).collect();
         self.stored_bytes += compressed_size(&parts.concat()) + load.len() as u64 * RECORD_OVERHEAD_BYTES;

@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use thermocline_proto::v1::Expiry;
+use thermocline_proto::v1::{Expiry, RecordType};
 use thermocline_shard::clock::Time;
-use thermocline_shard::operation::{Kind, Update};
+use thermocline_shard::operation::{Change, Kind, Update};
 use thermocline_structures::DeadlineRules;
+use thermocline_structures::field_expiry::Deadlines;
 
 use crate::{ErrorKind, Result};
 
@@ -33,10 +34,17 @@ pub fn ahead(time: Time, shard_clock_ms: u64) -> String {
     format!("the shard's clock is {} in the future", humantime::format_duration(lead))
 }
 
-/// Whether an operation gives a record an expiry.
+/// The deadlines of the fields, if the change writes the head of a hash.
+fn field_deadlines(change: &Change) -> Option<Deadlines> {
+    Deadlines::of_head(change.value.as_ref().filter(|_| change.r#type() == RecordType::Collection)?)
+}
+
+/// Whether an operation gives a record or a hash's field an expiry.
 pub(crate) fn sets_expiry(kind: &Kind) -> bool {
     let is_set = |expiry: Option<Expiry>| expiry.is_some_and(|expiry| expiry != Expiry::default());
-    let any_in = |update: &Update| update.changes.iter().any(|change| is_set(change.expiry));
+    let any_in = |update: &Update| {
+        update.changes.iter().any(|change| is_set(change.expiry) || field_deadlines(change).is_some())
+    };
     match kind {
         Kind::Update(update) => any_in(update),
         Kind::Prepare(prepare) => prepare.update.as_ref().is_some_and(any_in),
@@ -50,7 +58,11 @@ pub(crate) fn sets_expiry(kind: &Kind) -> bool {
 pub(crate) fn enforce(rules: &DeadlineRules, kind: &mut Kind) -> Result<()> {
     let enforce_in = |update: &mut Update| {
         let mut puts = update.changes.iter_mut().filter(|change| change.value.is_some());
-        puts.try_for_each(|put| enforce_on(rules, &mut put.expiry))
+        puts.try_for_each(|put| {
+            let mut bounds = field_deadlines(put).into_iter().flat_map(|all| [all.earliest_ms, all.latest_ms]);
+            bounds.try_for_each(|at_ms| check(rules, at_ms))?;
+            enforce_on(rules, &mut put.expiry)
+        })
     };
     match kind {
         Kind::Update(update) => enforce_in(update),
@@ -64,11 +76,13 @@ pub(crate) fn enforce(rules: &DeadlineRules, kind: &mut Kind) -> Result<()> {
     }
 }
 
+fn check(rules: &DeadlineRules, at_ms: u64) -> Result<()> {
+    rules.refusal(at_ms).map_or(Ok(()), |reason| Err(ErrorKind::Precondition.error(reason)))
+}
+
 fn enforce_on(rules: &DeadlineRules, expiry: &mut Option<Expiry>) -> Result<()> {
     match (expiry.unwrap_or_default(), rules.ttl_origin_ms) {
-        (Expiry { ttl_ms: 0, at_ms }, _) => {
-            return rules.refusal(at_ms).map_or(Ok(()), |reason| Err(ErrorKind::Precondition.error(reason)));
-        }
+        (Expiry { ttl_ms: 0, at_ms }, _) => return check(rules, at_ms),
         (Expiry { ttl_ms, .. }, Some(origin_ms)) => {
             *expiry = Some(Expiry { ttl_ms: 0, at_ms: origin_ms.saturating_add(ttl_ms) });
         }

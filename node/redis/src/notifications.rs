@@ -1,5 +1,6 @@
 //! Publishes the messages of committed programs and of expired keys, and keeps the cluster's `notify-keyspace-events`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64};
@@ -102,7 +103,7 @@ impl Frontend {
     #[doc(hidden)]
     pub async fn expired(self: &Arc<Self>, mut keys: Vec<Bytes>) {
         let events = self.loaded_events().await;
-        if !events::reports_expiry(events) {
+        if keys.is_empty() || !events::reports_expiry(events) {
             return;
         }
         // A write may have extended a key's life just before its deadline. That is rare, so a failed check drops no event.
@@ -123,6 +124,23 @@ impl Frontend {
         let events = self.loaded_events().await;
         let messages = keys.iter().flat_map(|key| match keys::listed(key) {
             Listed::Name(database, name) => events::evicted(events, database, &name),
+            _ => Vec::new(),
+        });
+        self.publish_all(messages.collect()).await;
+    }
+
+    /// Publishes the `hexpired` events of stored keys whose expired fields the sweeper has reclaimed, and `del` for those without others.
+    #[doc(hidden)]
+    pub async fn fields_expired(self: &Arc<Self>, keys: Vec<Bytes>) {
+        let events = if keys.is_empty() { 0 } else { self.loaded_events().await };
+        if events == 0 {
+            return;
+        }
+        let versions = self.storage.versions(keys.clone()).await.unwrap_or_default();
+        let gone: BTreeSet<_> =
+            versions.into_iter().filter_map(|(key, version)| version.is_none().then_some(key)).collect();
+        let messages = keys.iter().flat_map(|key| match keys::listed(key) {
+            Listed::Name(database, name) => events::fields_expired(events, database, &name, gone.contains(key)),
             _ => Vec::new(),
         });
         self.publish_all(messages.collect()).await;

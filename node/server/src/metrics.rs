@@ -208,6 +208,7 @@ definitions! {
     REPLICAS_CLOCK_AHEAD = Gauge "thermocline_replicas_clock_ahead" [] "Data replicas on the node whose shard's clock is in the future. Nothing expires in these shards until they are reset.";
     SWEEP_SCANNED = Counter "thermocline_sweep_scanned_records_total" [] "Records that the expiry sweeper has read in the shards that this node leads.";
     SWEEP_EXPIRED = Counter "thermocline_sweep_expired_records_total" [] "Expired records whose deletion the sweeper has committed. A record that was rewritten in the meantime counts too, but stays.";
+    SWEEP_EXPIRED_FIELDS = Counter "thermocline_sweep_expired_fields_total" [] "Expired hash fields whose deletion the sweeper has committed.";
     SWEEP_ORPHANED = Counter "thermocline_sweep_orphaned_elements_total" [] "Elements of deleted or expired Redis collections whose deletion the sweeper has committed.";
     SWEEP_FAILURES = Counter "thermocline_sweep_failures_total" [] "Expiry sweeps that could not read or delete their records. They are retried after 10 seconds.";
     EVICTED_KEYS = Counter "thermocline_evicted_keys_total" [] "Keys that this node has deleted to make room, under spec.eviction. Records that move to a slower tier do not count.";

@@ -41,6 +41,10 @@ pub trait RecordSource {
     fn before_long_work(&self) -> Result<(), EngineError> {
         Ok(())
     }
+
+    /// A program relies on a hash's field that expires at this time.
+    #[doc(hidden)]
+    fn note_deadline(&self, _at_ms: u64) {}
 }
 
 impl RecordSource for Snapshot<'_> {
@@ -62,7 +66,7 @@ pub struct Ran {
     pub outcome: Outcome,
     /// What the program writes.
     pub changes: Vec<Change>,
-    /// The latest expiry among the records that were hidden as expired. 0: there was none.
+    /// The latest expiry among the records and hash fields that were hidden as expired. 0: there was none.
     pub hidden_until_ms: u64,
     /// The work done, in the steps of [`thermocline_structures::Effects`].
     pub steps: usize,
@@ -272,5 +276,13 @@ impl<S: RecordSource> Records for View<'_, S> {
 
     fn before_long_work(&mut self) -> Result<(), Interruption> {
         self.source.before_long_work().map_err(Interruption::Storage)
+    }
+
+    fn note_deadline(&mut self, at_ms: u64) {
+        if is_expired(at_ms, self.now_ms) {
+            self.hidden_until_ms = self.hidden_until_ms.max(at_ms);
+        } else {
+            self.source.note_deadline(at_ms);
+        }
     }
 }

@@ -14,6 +14,7 @@ use thermocline_shard::ShardDescriptor;
 use thermocline_shard::host::Resident;
 use thermocline_shard::machine::{Answer, Applied};
 use thermocline_shard::operation::is_expired;
+use thermocline_structures::field_expiry::Deadlines;
 
 use super::{Backups, fence, leftovers, user_key};
 use crate::calls::unavailable;
@@ -86,6 +87,10 @@ fn check(request: &v1::LoadRecordsRequest) -> Result<Bytes> {
         .clone())
 }
 
+fn field_deadlines(record: &v1::TieredRecord) -> Option<Deadlines> {
+    Deadlines::of_head(&record.value).filter(|_| record.r#type() == RecordType::Collection)
+}
+
 /// Loads the leading records that belong to the shard, except those that have expired. `term` is from before the caller's checks.
 async fn propose(
     cluster: &Cluster,
@@ -99,12 +104,18 @@ async fn propose(
     if request.records.iter().any(|record| record.expires_at_ms != 0 || record.r#type() != RecordType::Plain) {
         cluster.book.require(Feature::Operations).map_err(unavailable)?;
     }
+    if request.records.iter().any(|record| field_deadlines(record).is_some()) {
+        cluster.book.require(Feature::RedisProgramsV3).map_err(unavailable)?;
+    }
     throttle::wait(cluster.host.store(), Duration::ZERO, None).await?;
     request.records.retain(|record| descriptor.range.contains(&record.key));
     let records = request.records.len() as u64;
     let (clock_ms, time) = (resident.ledger().clock_ms(), cluster.clock.time());
     let now_ms = clock_ms.max(time.earliest_ms);
-    let expires_early = |record: &v1::TieredRecord| (time.past_ms + 1..=now_ms).contains(&record.expires_at_ms);
+    let early = time.past_ms + 1..=now_ms;
+    let expires_early = |record: &v1::TieredRecord| {
+        early.contains(&record.expires_at_ms) || field_deadlines(record).is_some_and(|all| all.overlaps(&early))
+    };
     if time.is_before(now_ms) && request.records.iter().any(expires_early) {
         let problem = ahead(time, now_ms);
         return Err(

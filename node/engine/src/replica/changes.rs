@@ -124,7 +124,7 @@ impl Replicas {
             if let Some(bytes) = change.added_bytes() {
                 self.placer.heat.record_write(&change.key, bytes);
             }
-            self.writer.observer.written(&change.key, change.stored_attributes());
+            self.writer.observer.written(&change.key, change.value.as_deref(), change.stored_attributes());
         }
         if !changes.is_empty() {
             let puts = changes.iter().filter(|change| change.value.is_some()).count() as u64;

@@ -50,7 +50,9 @@ impl Replicas {
             attributes: record.attributes,
         };
         self.apply_changes(&by_tier[0].iter().map(put).collect::<Vec<_>>(), &[])?;
-        by_tier[1..].iter().flatten().for_each(|record| self.writer.observer.written(&record.key, record.attributes));
+        for record in by_tier[1..].iter().flatten() {
+            self.writer.observer.written(&record.key, Some(&record.value), record.attributes);
+        }
         // The slowest tier has no sketch.
         for (tier, records) in by_tier.iter().enumerate().take(by_tier.len() - 1) {
             for record in records.iter().filter(|record| record.reads > 0) {

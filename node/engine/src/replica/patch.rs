@@ -98,7 +98,9 @@ impl Replicas {
         self.storage.quarantine.lift_known(&self.storage.database, &known, &repaired);
         drop(stripes);
 
-        changes.iter().for_each(|change| self.writer.observer.written(&change.key, change.attributes));
+        for change in &changes {
+            self.writer.observer.written(&change.key, change.value.as_deref(), change.attributes);
+        }
         Ok(wanted.without(&range).pop())
     }
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use crate::error::{EngineError, Result};
-use crate::format::attributes::Attributes;
+use crate::format::attributes::{Attributes, RecordType};
 use crate::range::KeyRange;
 
 /// Is notified of writes once they are visible. It runs on the writer's thread, so it must not block.
@@ -12,6 +12,9 @@ use crate::range::KeyRange;
 pub trait WriteObserver: Send + Sync {
     /// A key was put or deleted. A delete has no attributes.
     fn written(&self, key: &[u8], attributes: Attributes);
+
+    /// Follows [`written`](Self::written) for a put of a collection's head, with its value.
+    fn collection_written(&self, _key: &[u8], _head: &[u8]) {}
 
     /// An install or a range delete has replaced the content of a range.
     fn replaced(&self, range: &KeyRange);
@@ -26,9 +29,13 @@ impl ObserverSlot {
         self.0.set(observer).map_err(|_| EngineError::Invalid("the store already has a write observer".to_owned()))
     }
 
-    pub(crate) fn written(&self, key: &[u8], attributes: Attributes) {
+    /// `value` matters only for a collection.
+    pub(crate) fn written(&self, key: &[u8], value: Option<&[u8]>, attributes: Attributes) {
         if let Some(observer) = self.0.get() {
             observer.written(key, attributes);
+            if let Some(head) = value.filter(|_| attributes.record_type == RecordType::Collection) {
+                observer.collection_written(key, head);
+            }
         }
     }
 

@@ -140,7 +140,7 @@ impl Writer {
     /// Reports a write without attributes to heat, placement and the observer.
     pub(crate) fn note_write(&self, key: &[u8], bytes: usize) {
         self.placer.heat.record_write(key, bytes);
-        self.observer.written(key, Attributes::NONE);
+        self.observer.written(key, None, Attributes::NONE);
     }
 
     fn failed_condition(&self, conditions: &[Condition]) -> Result<Option<(usize, Option<u64>)>> {

@@ -1,6 +1,7 @@
 //! Reads the records that a program asks for while it runs. Each read blocks the evaluation's thread.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,8 @@ pub(super) struct ShardSource {
     memory: HeldBytes,
     head_bytes: usize,
     max_head_bytes: usize,
+    /// The clocks that were read, by the end of their shard.
+    clocks: BTreeMap<Option<Bytes>, u64>,
     /// The first failure of [`Source::shard_end`], which cannot interrupt a program.
     routing_error: OnceCell<KvError>,
 }
@@ -48,6 +51,7 @@ impl ShardSource {
             started: Instant::now(),
             head_bytes: 0,
             max_head_bytes,
+            clocks: BTreeMap::new(),
             routing_error: OnceCell::new(),
         }
     }
@@ -107,6 +111,19 @@ impl Source for ShardSource {
         }
         let end = self.runtime.block_on(self.dispatcher.router().shard_end(key));
         end.map_err(|error| self.routing_error.set(error)).ok().filter(|end| !end.is_empty())
+    }
+
+    fn clock(&mut self, key: &[u8]) -> Result<Option<u64>> {
+        let shard = self.shard_end(key);
+        if !self.clocks.contains_key(&shard) {
+            let (keys, holds_locks) = (vec![Bytes::copy_from_slice(key)], self.locks == Locks::Held);
+            let call = Call::GetMany(wire::ReadKeys { keys, holds_locks, peek: true, ..wire::ReadKeys::default() });
+            let Outcome::Page(page) = self.runtime.block_on(self.dispatcher.call(&call))? else {
+                return Err(ErrorKind::Internal.error("the shard's replica answered a read without records"));
+            };
+            self.clocks.insert(shard.clone(), page.now_ms);
+        }
+        Ok(self.clocks.get(&shard).copied())
     }
 
     fn is_late(&self) -> bool {

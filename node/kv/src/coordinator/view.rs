@@ -68,6 +68,11 @@ pub(super) trait Source {
         None
     }
 
+    /// The time by which the shard of a key expires records. `None`: the time of the evaluation.
+    fn clock(&mut self, _key: &[u8]) -> Result<Option<u64>, Self::Error> {
+        Ok(None)
+    }
+
     /// Whether further scripts should be left to the next transaction. Steps do not measure their work.
     fn is_late(&self) -> bool {
         false
@@ -89,6 +94,10 @@ impl Source for NoSource {
     }
 
     fn scan(&mut self, _: &[u8], _: &[u8], _: bool, _: usize) -> Result<Vec<DetailedRecord>, ()> {
+        Err(())
+    }
+
+    fn clock(&mut self, _: &[u8]) -> Result<Option<u64>, ()> {
         Err(())
     }
 }
@@ -266,6 +275,11 @@ impl<E: Source> Records for View<'_, E> {
         records.sort_by(|(left, _), (right, _)| if reverse { right.cmp(left) } else { left.cmp(right) });
         records.truncate(limit);
         Ok(records)
+    }
+
+    /// A shard hides expired records itself, but not the expired fields of a hash.
+    fn field_clock(&mut self, key: &[u8]) -> Result<Option<u64>, Self::Error> {
+        self.source.clock(key).map_err(Interruption::Source)
     }
 
     /// An element must be in the shard of its head.

@@ -3,14 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_engine::{Engine, KeyRange, RangeSnapshot, Record, ScanOptions, TieredPage, chain};
+use thermocline_engine::{Engine, KeyRange, RangeSnapshot, Record, RecordType, ScanOptions, TieredPage, chain};
 use thermocline_shard::feed::{Span, Tail};
 use thermocline_shard::host::{Consistency, Resident};
 use thermocline_shard::operation::is_expired;
+use thermocline_structures::field_expiry::Deadlines;
 use tokio::time::{Duration, Instant};
 
 use super::{RangeReader, confirmed};
 use crate::{ErrorKind, Result};
+
+/// A record without its value, and the deadlines of its fields if it is a hash.
+type Listed = (Bytes, Record, Option<Deadlines>);
 
 /// The first page waits at most this long for its turn: a feed poll reads only that one, and loses its place when it times out.
 const FIRST_TURN_WAIT: Duration = Duration::from_secs(3);
@@ -55,12 +59,22 @@ impl RangeReader {
         resident: &Arc<Resident<Engine>>,
         range: &KeyRange,
         limit: usize,
-    ) -> Result<(Vec<(Bytes, Record)>, Option<Bytes>)> {
+    ) -> Result<(Vec<Listed>, Option<Bytes>)> {
         let (keys, options) = (range.clone(), ScanOptions { keys_only: true, ..ScanOptions::default() });
-        let read =
-            |_, _| self.bulk(move |engine| engine.snapshot()?.peek_scan(&keys, options).take(limit + 1).collect());
-        let mut records: Vec<(Bytes, Record)> = confirmed(resident, range, Consistency::Leader, read).await?;
-        let unread = records.get(limit).map(|(key, _)| key.clone());
+        let list = move |engine: &Engine| {
+            let (snapshot, mut records) = (engine.snapshot()?, Vec::new());
+            for found in snapshot.peek_scan(&keys, options).take(limit + 1) {
+                let (key, record) = found?;
+                let is_head = record.value.attributes().record_type == RecordType::Collection;
+                let head = is_head.then(|| snapshot.peek_scan(&KeyRange::single(&key), ScanOptions::default()).next());
+                let deadlines = head.flatten().transpose()?.and_then(|(_, head)| Deadlines::of_head(&head.value));
+                records.push((key, record, deadlines));
+            }
+            Ok(records)
+        };
+        let read = |_, _| self.bulk(list);
+        let mut records = confirmed(resident, range, Consistency::Leader, read).await?;
+        let unread = records.get(limit).map(|(key, ..)| key.clone());
         records.truncate(limit);
         Ok((records, unread))
     }

@@ -1,5 +1,6 @@
 //! Reads the start of a range and separates garbage from live records. It adds no heat.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,6 +8,7 @@ use thermocline_engine::{Engine, EngineError, KeyRange, Record, RecordType, Scan
 use thermocline_shard::host::{Consistency, Resident};
 use thermocline_shard::operation::{detailed, is_expired};
 use thermocline_shard::program::entry_of;
+use thermocline_structures::field_expiry::{Deadlines, key_expiry};
 use thermocline_structures::{Entry, generation_prefix, head_of, is_orphan};
 use tokio::time::{Duration, Instant};
 
@@ -25,6 +27,10 @@ type Garbage = Vec<(Bytes, u64)>;
 pub struct Survey {
     pub expired: Garbage,
     pub orphans: Garbage,
+    /// Those of the `expired` keys that have ended with their last field, each with its number of fields.
+    pub emptied_hashes: BTreeMap<Bytes, u64>,
+    /// The live hashes with expired fields.
+    pub due_hashes: Vec<Bytes>,
     /// The collections with live elements.
     pub heads: Vec<Bytes>,
     /// The first key that was not read, if the range has one.
@@ -107,11 +113,27 @@ impl Survey {
 
     fn add_record(&mut self, key: Bytes, record: &Record, now_ms: u64) {
         let (expires_at_ms, weight) = (record.value.attributes().expires_at_ms, weight(&key, record));
+        if record.value.attributes().record_type == RecordType::Collection {
+            self.add_fields(&key, record, now_ms);
+        }
         if is_expired(expires_at_ms, now_ms) {
             self.expired.push((key, record.version));
         } else {
             self.live_weight += weight;
             self.expiring.extend((expires_at_ms != 0).then_some((expires_at_ms, weight)));
+        }
+    }
+
+    fn add_fields(&mut self, key: &Bytes, head: &Record, now_ms: u64) {
+        let Some(deadlines) = Deadlines::of_head(&head.value) else { return };
+        let (head, fields) = (entry_of(detailed(Bytes::new(), head.clone())), deadlines.fields as u64);
+        if !is_expired(head.expires_at_ms, now_ms) {
+            match deadlines.reclaimable_ms() {
+                Some(earliest_ms) if is_expired(earliest_ms, now_ms) => self.due_hashes.push(key.clone()),
+                earliest_ms => self.expiring.extend(earliest_ms.zip(Some(fields))),
+            }
+        } else if key_expiry(&head) != head.expires_at_ms {
+            self.emptied_hashes.insert(key.clone(), fields);
         }
     }
 

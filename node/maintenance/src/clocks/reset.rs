@@ -1,6 +1,6 @@
 //! Brings back a shard whose clock is in the future.
 //!
-//! 1. Delete every record that has expired by the shard's clock, so that an earlier clock cannot revive it.
+//! 1. Delete every record and hash field that has expired by the shard's clock, so that an earlier clock cannot revive it.
 //! 2. Log the reset, which applies only if the shard's clock and epoch are still the same.
 //! 3. If requested, move the expiries that were counted from the wrong clock back with it.
 //!
@@ -21,8 +21,12 @@ use thermocline_shard::ShardDescriptor;
 use thermocline_shard::host::Resident;
 use thermocline_shard::machine::{Answer, Applied};
 use thermocline_shard::operation::{Change, is_expired};
+use thermocline_shard::program::{change_of, entry_of};
+use thermocline_structures::field_expiry::{Deadlines, key_expiry, with_key_expiry};
 use tokio::sync::mpsc;
 use tonic::Status;
+
+use crate::expiry::fields;
 
 const PAGE_RECORDS: usize = 1024;
 /// A delete skips the keys that a transaction has locked, so a page may need several.
@@ -50,8 +54,10 @@ pub(super) struct Reset {
 struct Page {
     /// Keys and versions.
     expired: Vec<(Bytes, u64)>,
-    /// The expiries of the live records.
-    expiries: Vec<u64>,
+    /// The hashes with expired fields.
+    due_hashes: Vec<Bytes>,
+    /// For each live record with an expiry, or with one of a field: whether it moves back.
+    is_shifted: Vec<bool>,
     /// The first key that was not read.
     unread: Option<Bytes>,
 }
@@ -113,14 +119,15 @@ impl Reset {
             if progress.is_closed() {
                 return Err(Status::cancelled("the caller has closed the stream"));
             }
-            let Page { expired, expiries, unread } = self.read(&range).await?;
-            let shifted = expiries.iter().filter(|expiry| self.shifted.contains(*expiry)).count();
+            let Page { expired, due_hashes, is_shifted, unread } = self.read(&range).await?;
+            let shifted = is_shifted.iter().filter(|is_shifted| **is_shifted).count();
             self.counts.deleted += expired.len() as u64;
             self.counts.shifted += shifted as u64;
-            self.counts.kept += (expiries.len() - shifted) as u64;
+            self.counts.kept += (is_shifted.len() - shifted) as u64;
             if !self.is_dry_run {
                 self.delete(&unread.as_ref().map_or_else(|| range.clone(), |end| range.until_key(end)), expired)
                     .await?;
+                bypass(Box::pin(fields::reclaim(&self.store, &due_hashes, usize::MAX, |_, _| {}))).await?;
             }
             rest = unread.map(|key| range.from_key(&key));
             drop(progress.try_send(Ok(self.counts)));
@@ -150,12 +157,17 @@ impl Reset {
         let read = Box::pin(self.store.ranges().keys(&self.resident, range, PAGE_RECORDS)).await;
         let (records, unread) = read.map_err(read_failure)?;
         let mut page = Page { unread, ..Page::default() };
-        for (key, record) in records {
-            match record.value.attributes().expires_at_ms {
-                0 => {}
-                expiry if is_expired(expiry, self.from_ms) => page.expired.push((key, record.version)),
-                expiry => page.expiries.push(expiry),
+        for (key, record, deadlines) in records {
+            let expiry = record.value.attributes().expires_at_ms;
+            if is_expired(expiry, self.from_ms) {
+                page.expired.push((key, record.version));
+                continue;
             }
+            if expiry != 0 || deadlines.is_some_and(|all| all.latest_ms > self.from_ms) {
+                let has_shifted_fields = deadlines.is_some_and(|all| all.overlaps(&self.shifted));
+                page.is_shifted.push(self.shifted.contains(&expiry) || has_shifted_fields);
+            }
+            page.due_hashes.extend(deadlines.filter(|all| all.earliest_ms <= self.from_ms).map(|_| key));
         }
         Ok(page)
     }
@@ -182,8 +194,14 @@ impl Reset {
             let mut records = bypass(Box::pin(self.store.scan(&start, end, false, PAGE_RECORDS, true))).await?;
             let Some(last) = records.last() else { break };
             start = [&last.key[..], &[0]].concat();
-            records.retain(|record| record.version <= version && self.shifted.contains(&record.expires_at_ms));
-            let shifts: Vec<_> = records.into_iter().map(|record| shift_one(&self.store, record, by_ms)).collect();
+            // Only its value shows whether a collection has fields with deadlines.
+            records.retain(|record| {
+                let may_shift =
+                    self.shifted.contains(&record.expires_at_ms) || record.r#type() == v1::RecordType::Collection;
+                record.version <= version && may_shift
+            });
+            let shift = |record| shift_one(&self.store, record, &self.shifted, by_ms);
+            let shifts: Vec<_> = records.into_iter().map(shift).collect();
             let mut outcomes = stream::iter(shifts).buffer_unordered(CONCURRENT_SHIFTS);
             while let Some(outcome) = outcomes.next().await {
                 self.counts.shifted += u64::from(outcome?);
@@ -196,20 +214,28 @@ impl Reset {
     }
 }
 
-/// Rewrites a record with an earlier expiry, unless it has changed since it was listed. Returns whether it did.
-async fn shift_one(store: &Store, listed: v1::DetailedRecord, by_ms: u64) -> Result<bool, Status> {
-    let Some(record) = bypass(Box::pin(store.peek(listed.key))).await? else { return Ok(false) };
-    let unchanged = v1::Condition { key: record.key.clone(), expected: Some(Expected::VersionEquals(listed.version)) };
-    let expiry = Some(v1::Expiry { ttl_ms: 0, at_ms: listed.expires_at_ms - by_ms });
-    let change = Change {
-        key: record.key,
-        value: Some(record.value),
-        expiry,
-        r#type: record.r#type,
-        frees_space: true,
-        ..Change::default()
-    };
-    Ok(bypass(Box::pin(store.write(vec![unchanged], vec![change]))).await?.condition_failed.is_none())
+/// Moves back those expiries of a record and of its fields that lie within `times`, unless it has changed since it was listed. Returns
+/// whether it did.
+async fn shift_one(
+    store: &Store,
+    listed: v1::DetailedRecord,
+    times: &RangeInclusive<u64>,
+    by_ms: u64,
+) -> Result<bool, Status> {
+    let found = bypass(Box::pin(store.peek(listed.key.clone()))).await?;
+    let Some(entry) = found.filter(|record| record.version == listed.version).map(entry_of) else { return Ok(false) };
+    let deadlines = (listed.r#type() == v1::RecordType::Collection).then(|| Deadlines::of_head(&entry.value)).flatten();
+    let (key, expiry) = (listed.key, key_expiry(&entry));
+    if times.contains(&expiry) {
+        let unchanged = v1::Condition { key: key.clone(), expected: Some(Expected::VersionEquals(listed.version)) };
+        let change =
+            Change { frees_space: true, ..change_of((key.clone(), Some(with_key_expiry(entry, expiry - by_ms)))) };
+        if bypass(Box::pin(store.write(vec![unchanged], vec![change]))).await?.condition_failed.is_some() {
+            return Ok(false);
+        }
+    }
+    let has_fields = deadlines.is_some_and(|all| all.overlaps(times));
+    Ok((has_fields && bypass(Box::pin(fields::shift(store, &key, times, by_ms))).await?) || times.contains(&expiry))
 }
 
 fn read_failure(error: KvError) -> Status {

@@ -1,9 +1,10 @@
-//! The sweeper: each shard's leader deletes expired records and orphaned collection elements, without client reads.
+//! The sweeper: each shard's leader deletes expired records, expired hash fields and orphaned collection elements, without client reads.
 //!
 //! Reads hide such records anyway, so a sweep only frees space. `schedule` picks a `segment`, the range reader surveys it, and the
 //! deletes go through the shard's log, which checks each version and expiry again. While Redis keyspace notifications report
 //! expiry, a segment is swept as soon as one of its records expires, and the sweep publishes the events.
 
+pub(crate) mod fields;
 mod passes;
 mod schedule;
 #[cfg(test)]
@@ -33,6 +34,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The sweeper rests for this many times as long as it has read.
 const REST: u32 = 4;
 const SWEEPS_PER_TURN: u32 = 16;
+/// A hash with more expired fields than fit into these batches waits for the next round.
+const FIELD_BATCHES_PER_SWEEP: usize = 32;
 const RETRY_MS: u64 = 10_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +50,7 @@ enum SweepError {
 pub struct ExpiryMetrics {
     pub scanned: IntCounter,
     pub expired: IntCounter,
+    pub expired_fields: IntCounter,
     pub orphaned: IntCounter,
     pub failures: IntCounter,
 }
@@ -169,22 +173,46 @@ impl Sweeper {
         sleep(survey.read_time * REST).await;
         self.metrics.scanned.inc_by(survey.records);
         survey.heads.iter().for_each(|head| self.schedule.watch(head));
-        let segment = Segment::remaining(&survey, now_ms);
-        let Survey { expired, orphans, unread, .. } = survey;
+        let mut segment = Segment::remaining(&survey, now_ms);
+        let Survey { expired, orphans, unread, emptied_hashes, due_hashes, .. } = survey;
         let (keys, orphaned): (Vec<_>, _) = (expired.iter().map(|(key, _)| key.clone()).collect(), orphans.len());
         Box::pin(self.store.reclaim(expired)).await?;
         self.metrics.expired.inc_by(keys.len() as u64);
+        self.metrics.expired_fields.inc_by(emptied_hashes.values().sum());
         if let Some(redis) = self.redis.as_ref().filter(|_| !keys.is_empty()) {
+            let (emptied, keys) = keys.into_iter().partition(|key| emptied_hashes.contains_key(key));
             Box::pin(redis.expired(keys)).await;
+            Box::pin(redis.fields_expired(emptied)).await;
         }
         Box::pin(self.store.reclaim(orphans)).await?;
         self.metrics.orphaned.inc_by(orphaned as u64);
+        if !Box::pin(self.reclaim_fields(&due_hashes)).await? {
+            segment.sweep_by(now_ms);
+        }
         Ok((segment, unread))
+    }
+
+    /// Returns whether these hashes have no expired field left.
+    async fn reclaim_fields(&self, hashes: &[Bytes]) -> Result<bool, KvError> {
+        let mut changed = BTreeSet::new();
+        let count = |key: &Bytes, fields| {
+            self.metrics.expired_fields.inc_by(fields);
+            changed.insert(key.clone());
+        };
+        let result = fields::reclaim(&self.store, hashes, FIELD_BATCHES_PER_SWEEP, count).await;
+        if let Some(redis) = &self.redis {
+            redis.fields_expired(changed.into_iter().collect()).await;
+        }
+        result
     }
 
     fn report(&self, resident: &Resident<Engine>, error: &SweepError) {
         let (shard, cause) = (resident.shard(), chain(error));
-        if matches!(error, SweepError::Read(error) if error.kind() == ErrorKind::Unavailable) {
+        let is_expected = match error {
+            SweepError::Read(error) => error.kind() == ErrorKind::Unavailable,
+            SweepError::Reclaim(error) => error.kind() == ErrorKind::Restoring,
+        };
+        if is_expected {
             tracing::debug!(%shard, error = cause, "an expiry sweep was interrupted");
         } else {
             self.metrics.failures.inc();

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use thermocline_engine::{Attributes, KeyRange, RecordType, WriteObserver};
+use thermocline_structures::field_expiry::Deadlines;
 use thermocline_structures::{elements_end, head_of};
 
 use super::segment::{NEVER, SWEEP_WEIGHT, Segment};
@@ -137,6 +138,15 @@ impl WriteObserver for Schedule {
             && let Some(segment) = state.containing(key)
         {
             segment.note_write(garbage_at_ms);
+        }
+    }
+
+    fn collection_written(&self, key: &[u8], head: &[u8]) {
+        if let Some(deadlines) = Deadlines::of_head(head)
+            && let Some(earliest_ms) = deadlines.reclaimable_ms()
+            && let Some(segment) = self.state.lock().containing(key)
+        {
+            segment.note_fields(earliest_ms, deadlines.fields as u64);
         }
     }
 

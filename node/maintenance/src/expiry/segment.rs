@@ -56,7 +56,8 @@ impl Segment {
     pub(super) fn remaining(survey: &Survey, now_ms: u64) -> Self {
         let mut segment = Self::of(survey.live_weight, survey.expiring.clone());
         // The schedule may forget a head, and a reclaim skips keys that a transaction has locked.
-        if !(survey.heads.is_empty() && survey.expired.is_empty() && survey.orphans.is_empty()) {
+        let has_garbage = !(survey.expired.is_empty() && survey.orphans.is_empty() && survey.due_hashes.is_empty());
+        if has_garbage || !survey.heads.is_empty() {
             segment.sweep_routinely_by(now_ms.saturating_add(MAX_DELAY_MS));
         }
         segment
@@ -69,6 +70,13 @@ impl Segment {
 
     pub(super) fn note_expiry(&mut self, expires_at_ms: u64) {
         self.first_expiry_ms = self.first_expiry_ms.min(expires_at_ms);
+    }
+
+    /// A hash has so many fields with a deadline, the first of which is `earliest_ms`.
+    pub(super) fn note_fields(&mut self, earliest_ms: u64, fields: u64) {
+        *self = self.with_garbage(earliest_ms, fields);
+        self.note_write(earliest_ms);
+        self.note_expiry(earliest_ms);
     }
 
     pub(super) fn sweep_by(&mut self, deadline_ms: u64) {

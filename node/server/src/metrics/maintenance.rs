@@ -12,6 +12,7 @@ pub(super) fn register(registry: &Registry) -> prometheus::Result<(ExpiryMetrics
     let expiry = ExpiryMetrics {
         scanned: counter(super::SWEEP_SCANNED)?,
         expired: counter(super::SWEEP_EXPIRED)?,
+        expired_fields: counter(super::SWEEP_EXPIRED_FIELDS)?,
         orphaned: counter(super::SWEEP_ORPHANED)?,
         failures: counter(super::SWEEP_FAILURES)?,
     };

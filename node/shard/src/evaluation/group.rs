@@ -150,7 +150,7 @@ impl Context<'_> {
     }
 }
 
-/// Notes when the first of the live records that were read expires.
+/// Notes when the first of the live records and hash fields that were read expires.
 struct Expiries<S> {
     records: S,
     now_ms: u64,
@@ -172,6 +172,10 @@ impl<S: RecordSource> RecordSource for Expiries<S> {
 
     fn before_long_work(&self) -> Result<(), EngineError> {
         self.records.before_long_work()
+    }
+
+    fn note_deadline(&self, at_ms: u64) {
+        self.next_ms.set(self.next_ms.get().into_iter().chain([at_ms]).min());
     }
 }
 

@@ -14,6 +14,7 @@ use thermocline_engine::{EngineError, KeyRange};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{self, DetailedRecord, RecordType};
+use thermocline_structures::field_expiry::{Deadlines, with_key_expiry};
 use thermocline_structures::keys::{self, Listed};
 
 pub(crate) use self::group::{Context, Evaluated, GROUP_OPERATIONS};
@@ -21,7 +22,7 @@ pub(crate) use self::overlay::{Cause, Overlay};
 pub use self::reader::{Attempt, Group, ReadFailure, RecordReader};
 pub(crate) use self::reader::{Effects, Evaluator};
 pub use crate::machine::Stored;
-use crate::operation::{Change, Kind, Obstacle, Outcome, Update, are_storable, blocked, is_expired, plain};
+use crate::operation::{Change, Kind, Obstacle, Outcome, Update, are_storable, blocked, expires_at, is_expired, plain};
 use crate::program::{self, RecordSource};
 
 /// The result of evaluating one operation.
@@ -161,6 +162,11 @@ impl<S: RecordSource> Shard<'_, S> {
             // The archive has the value only under its old version.
             Some(stub) if stub.r#type() == RecordType::Archived => {
                 Evaluation::replying(program::stubs_among(&[stub.key], self.source)?)
+            }
+            Some(hash) if hash.r#type() == RecordType::Collection && Deadlines::of_head(&hash.value).is_some() => {
+                let (key, at_ms) = (hash.key.clone(), expires_at(set.expiry.unwrap_or_default(), self.now_ms));
+                let head = with_key_expiry(program::entry_of(hash), at_ms);
+                Evaluation::changing(vec![program::change_of((key, Some(head)))])
             }
             Some(DetailedRecord { key, value, r#type, .. }) => {
                 Evaluation::changing(vec![Change { expiry: set.expiry, r#type, ..plain(key, Some(value)) }])
