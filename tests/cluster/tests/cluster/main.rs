@@ -18,6 +18,7 @@ mod edge;
 mod eviction;
 mod expiry;
 mod failover;
+mod field_ttls;
 mod full_tiers;
 mod get_started;
 mod hints;

@@ -37,13 +37,24 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
         await_reply(&cluster, node, command, "OK")?;
     }
     await_reply(&cluster, node, &format!("HSET hash f v; EXPIRE hash {DAY}"), "1")?;
+    let large = "x".repeat(9000);
+    for (key, value) in [("k/1500/small", "v"), ("k/1500/large", large.as_str())] {
+        let script =
+            format!("HSET {key} kept {value}; HSETEX {key} EX 3600 FIELDS 1 hour v; HSETEX {key} EX 3 FIELDS 1 gone v");
+        await_reply(&cluster, node, &script, "1")?;
+    }
+    await_reply(&cluster, node, "HEXISTS k/1500/large gone", "0")?;
     await_reply(&cluster, node, &format!("SET licence v EX {YEAR}"), "OK")?;
     await_reply(&cluster, node, "EXISTS k/1500/gone k/2500/gone", "0")?;
 
     NODES.iter().try_for_each(|node| clocks.set(node, 0))?;
     let tomorrow = tomorrow()?;
     let check_refusals = async || {
-        for command in [format!("SET k/0000 w EXAT {tomorrow}"), format!("EXPIREAT k/0000 {tomorrow}")] {
+        for command in [
+            format!("SET k/0000 w EXAT {tomorrow}"),
+            format!("EXPIREAT k/0000 {tomorrow}"),
+            format!("HEXPIREAT hash {tomorrow} FIELDS 1 f"),
+        ] {
             let reply = redis(&cluster, node, &command)?;
             ensure!(reply.starts_with("ERR") && reply.contains("thermoctl clocks reset"), "{command}: {reply}");
         }
@@ -52,6 +63,8 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
             let error = client.write_expiring(batch, expiry).await.unwrap_err().to_string();
             ensure!(error.contains("in the future"), "{error}");
         }
+        // The node that runs a block across shards goes by their clocks.
+        await_reply(&cluster, node, "MULTI; HEXISTS k/1500/small gone; EXISTS z; EXEC", "0 0")?;
         await_reply(&cluster, node, "GET k/0000", "v")
     };
     check_refusals().await?;
@@ -62,15 +75,20 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
 
     let reset = |more: &[&str]| until("the nodes agree", || cluster.run(&[&["clocks", "reset"], more].concat()));
     let plan = reset(&[])?;
-    assert_eq!((totals(&plan), &plan["reset"]), ([2, 0, 3], &json!(false)), "{plan:#}");
+    assert_eq!((totals(&plan), &plan["reset"]), ([2, 0, 5], &json!(false)), "{plan:#}");
     check_refusals().await?;
     let done = reset(&["--shift-ttls-up-to", "2d", "--yes"])?;
-    assert_eq!((totals(&done), &done["reset"]), ([2, 2, 1], &json!(true)), "{done:#}");
+    assert_eq!((totals(&done), &done["reset"]), ([2, 4, 1], &json!(true)), "{done:#}");
     await_replicas_ahead(&cluster, 0.0)?;
     assert_eq!(reset(&["--yes"])?["shards"], json!([]));
     for (key, ttl) in [("session", 3600), ("hash", DAY), ("licence", 2 * YEAR)] {
         let left: i64 = redis(&cluster, node, &format!("TTL {key}"))?.parse()?;
         assert!(left.abs_diff(ttl) < 600, "{key} has {left} s left");
+    }
+    for key in ["k/1500/small", "k/1500/large"] {
+        let left: i64 = redis(&cluster, node, &format!("HTTL {key} FIELDS 1 hour"))?.parse()?;
+        assert!(left.abs_diff(3600) < 600, "a field of {key} has {left} s left");
+        assert_eq!(redis(&cluster, node, &format!("HTTL {key} FIELDS 2 kept gone"))?, "-1 -2");
     }
     assert_eq!(redis(&cluster, node, "HGET hash f")?, "v");
     await_reply(&cluster, node, "EXISTS k/1500/gone k/2500/gone", "0")?;
@@ -96,7 +114,7 @@ async fn expired_records_stay_gone_through_merges_splits_snapshots_and_restarts(
     cluster.move_leader("k/1500")?;
     restart(&cluster, &NODES)?;
     await_reply(&cluster, node, "EXISTS k/1500/gone k/2500/gone", "0")?;
-    assert_eq!(count(&client).await?, 3003);
+    assert_eq!(count(&client).await?, 3005);
     check_new_expiries(&cluster, node)?;
     cluster.finish()
 }

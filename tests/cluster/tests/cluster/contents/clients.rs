@@ -49,6 +49,13 @@ impl Clients {
                     add(*of, key, items).exec(redis)?;
                 }
             }
+            let mut deadlines = redis::pipe();
+            for (field, at_ms) in &entry.field_deadlines {
+                deadlines.cmd("HPEXPIREAT").arg((key, at_ms, "FIELDS", 1, bytes(field)));
+            }
+            if !deadlines.is_empty() {
+                deadlines.exec(redis)?;
+            }
             entry.expires_at_ms.map_or(Ok(()), |expiry| cmd("PEXPIREAT").arg(key).arg(expiry).exec(redis))
         });
         written.with_context(|| format!("cannot write {key}"))
@@ -88,8 +95,11 @@ impl Clients {
         ensure_same("KEYS", &listed.map(|key| (key, "a key")).collect(), &keys)?;
 
         let mut found = Contents::new();
+        // Released programs lack the commands for them.
+        let has_field_ttls = contents.values().any(|entry| !entry.field_deadlines.is_empty());
         for key in contents.keys() {
-            let (entry, is_consistent) = self.retried(|redis| read(redis, key)).with_context(|| key.clone())?;
+            let (entry, is_consistent) =
+                self.retried(|redis| read(redis, key, has_field_ttls)).with_context(|| key.clone())?;
             ensure!(is_consistent, "the length or an index of {key} contradicts its items: {entry:?}");
             found.extend(entry.map(|entry| (key.clone(), entry)));
         }
@@ -165,7 +175,7 @@ fn add(of: Type, key: &str, items: &[Item]) -> Cmd {
 }
 
 /// The entry of a key, and whether its head and its second index agree with its items.
-fn read(redis: &mut Connection, key: &str) -> RedisResult<(Option<Entry>, bool)> {
+fn read(redis: &mut Connection, key: &str, has_field_ttls: bool) -> RedisResult<(Option<Entry>, bool)> {
     let name: String = cmd("TYPE").arg(key).query(redis)?;
     let (value, is_consistent) = match Type::ALL.into_iter().find(|of| of.name() == name) {
         Some(of) => read_collection(redis, of, key)?,
@@ -173,7 +183,21 @@ fn read(redis: &mut Connection, key: &str) -> RedisResult<(Option<Entry>, bool)>
         None => (Value::String(text(&cmd("GET").arg(key).query::<Vec<u8>>(redis)?)), true),
     };
     let expiry: i64 = cmd("PEXPIRETIME").arg(key).query(redis)?;
-    Ok((Some(Entry { value, expires_at_ms: expiry.try_into().ok() }), is_consistent))
+    let field_deadlines = match &value {
+        Value::Collection(Type::Hash, items) if has_field_ttls => read_deadlines(redis, key, items)?,
+        _ => BTreeMap::new(),
+    };
+    Ok((Some(Entry { value, expires_at_ms: expiry.try_into().ok(), field_deadlines }), is_consistent))
+}
+
+fn read_deadlines(redis: &mut Connection, key: &str, items: &[Item]) -> RedisResult<BTreeMap<String, u64>> {
+    let fields: Vec<_> = items.iter().map(|(name, _)| bytes(name)).collect();
+    let deadlines: Vec<i64> = cmd("HPEXPIRETIME").arg((key, "FIELDS", fields.len(), fields)).query(redis)?;
+    Ok(items
+        .iter()
+        .zip(deadlines)
+        .filter_map(|((name, _), at_ms)| Some((name.clone(), at_ms.try_into().ok()?)))
+        .collect())
 }
 
 fn read_collection(redis: &mut Connection, of: Type, key: &str) -> RedisResult<(Value, bool)> {

@@ -11,6 +11,7 @@ use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 use thermocline_proto::v1::{DetailedRecord, RecordType};
 use thermocline_structures as structures;
+use thermocline_structures::field_expiry::Deadlines;
 
 use super::{Entry, Item, Value};
 
@@ -71,6 +72,10 @@ pub(crate) enum Kind {
     /// A collection with element records.
     Large(Type),
     ExpiringCollection,
+    /// A hash that is stored in its head, and whose fields all have deadlines.
+    SmallFieldTtls,
+    /// A hash with element records, of which every other one has a deadline.
+    LargeFieldTtls,
     /// A large collection whose head is still stored, but hidden.
     ExpiredCollection,
     /// The elements of a large collection that was deleted or replaced.
@@ -89,10 +94,12 @@ impl Kind {
     fn of_type(record_type: RecordType) -> Vec<Self> {
         match record_type {
             RecordType::Plain => vec![Self::String, Self::ExpiringString, Self::ExpiredString, Self::Locked],
-            RecordType::Collection => {
-                [&Type::ALL.map(Self::Small)[..], &[Self::ExpiringCollection, Self::ExpiredCollection]].concat()
-            }
-            RecordType::Element => [&Type::ALL.map(Self::Large)[..], &[Self::Orphans]].concat(),
+            RecordType::Collection => [
+                &Type::ALL.map(Self::Small)[..],
+                &[Self::ExpiringCollection, Self::ExpiredCollection, Self::SmallFieldTtls],
+            ]
+            .concat(),
+            RecordType::Element => [&Type::ALL.map(Self::Large)[..], &[Self::Orphans, Self::LargeFieldTtls]].concat(),
             RecordType::Archived => vec![Self::Stub],
         }
     }
@@ -115,10 +122,19 @@ impl Kind {
             Self::Large(of) => (of.value(large, random), None),
             Self::ExpiringCollection => (any_type.value(*[small, large].choose(random).unwrap(), random), Some(far_ms)),
             Self::ExpiredCollection => (any_type.value(large, random), Some(soon_ms)),
+            Self::SmallFieldTtls => (Type::Hash.value(small, random), None),
+            Self::LargeFieldTtls => (Type::Hash.value(large, random), None),
             Self::Orphans => (any_type.value(large, random), None),
             Self::Stub => (Value::String(format!("{:>64}", word(random))), random.random_bool(0.5).then_some(far_ms)),
         };
-        Entry { value, expires_at_ms }
+        let field_deadlines = match (self, &value) {
+            (Self::SmallFieldTtls | Self::LargeFieldTtls, Value::Collection(_, items)) => {
+                let volatile = items.iter().step_by(if self == Self::SmallFieldTtls { 1 } else { 2 });
+                volatile.map(|(name, _)| (name.clone(), far_ms + random.random_range(0..3000_u64))).collect()
+            }
+            _ => BTreeMap::new(),
+        };
+        Entry { value, expires_at_ms, field_deadlines }
     }
 }
 
@@ -156,6 +172,11 @@ impl Edit {
     }
 
     pub(crate) fn apply(&self, entry: &mut Entry) {
+        entry.field_deadlines.retain(|field, _| match self {
+            Self::Add(_, added) => added.iter().all(|(name, _)| name != field),
+            Self::Remove(_, name) => name != field,
+            Self::Append(_) | Self::Expire(_) => true,
+        });
         match (self, &mut entry.value) {
             (Self::Expire(expiry), _) => entry.expires_at_ms = *expiry,
             (Self::Append(suffix), Value::String(string)) => string.push_str(suffix),
@@ -182,6 +203,9 @@ pub(crate) fn census(records: &[DetailedRecord]) -> Vec<(Kind, Bytes)> {
         match record.r#type() {
             RecordType::Plain => note(if expires { Kind::ExpiringString } else { Kind::String }),
             RecordType::Archived => note(Kind::Stub),
+            RecordType::Collection if Deadlines::of_head(&record.value).is_some() => {
+                note(if large.contains(key) { Kind::LargeFieldTtls } else { Kind::SmallFieldTtls });
+            }
             RecordType::Collection if expires => note(Kind::ExpiringCollection),
             RecordType::Collection if large.contains(key) => note(Kind::Large(type_of(record))),
             RecordType::Collection => note(Kind::Small(type_of(record))),

@@ -34,6 +34,9 @@ pub(crate) type Item = (String, String);
 pub(crate) struct Entry {
     pub(crate) value: Value,
     pub(crate) expires_at_ms: Option<u64>,
+    /// The deadlines of a hash's fields. None passes during a test.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) field_deadlines: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,15 +56,17 @@ pub(crate) struct Summary {
 
 impl Entry {
     pub(crate) fn string(value: impl Into<String>) -> Self {
-        Self { value: Value::String(value.into()), expires_at_ms: None }
+        Self { value: Value::String(value.into()), expires_at_ms: None, field_deadlines: BTreeMap::new() }
     }
 
     fn summary(&self) -> Summary {
-        let string = match &self.value {
-            Value::String(string) => Some(string.clone()),
-            Value::Collection(..) => None,
+        let (string, len) = match &self.value {
+            Value::String(string) => (Some(string.clone()), 0),
+            Value::Collection(_, items) => (None, items.len()),
         };
-        Summary { string, expires_at_ms: self.expires_at_ms }
+        // The record of a hash expires with its last field.
+        let last_field = self.field_deadlines.values().copied().max().filter(|_| self.field_deadlines.len() == len);
+        Summary { string, expires_at_ms: self.expires_at_ms.into_iter().chain(last_field).min() }
     }
 }
 
