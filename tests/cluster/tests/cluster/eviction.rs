@@ -147,7 +147,7 @@ fn fill_until_refused(redis: &mut Connection, group: &str) -> Result<u64> {
 fn five_times_the_capacity_meets_no_oom_and_the_keys_that_are_read_stay() -> Result<()> {
     let cold_mib: u64 = std::env::var("EVICTION_TIER_MIB").map_or(Ok(24), |text| text.parse())?;
     let hot_mib = (cold_mib / 4).max(16);
-    let pin = json!({"prefixes": [{"name": "pinned", "prefix": "pinned/", "slowestTier": "cold"}]});
+    let pin = json!({"mode": "Auto", "prefixes": [{"name": "pinned", "prefix": "pinned/", "slowestTier": "cold"}]});
     let cluster = Cluster::start(spec("AllKeys", hot_mib, cold_mib).policy(pin))?;
     SHARDS[1..].iter().try_for_each(|start| cluster.split(start))?;
     until_policy(&cluster, &NODES, "allkeys-lfu")?;
@@ -178,7 +178,9 @@ fn five_times_the_capacity_meets_no_oom_and_the_keys_that_are_read_stay() -> Res
         let counted =
             |node: &&str| anyhow::Ok(info(&mut cluster.connect(node)?, "stats", "evicted_keys")?.parse::<u64>()?);
         let counts = [NODES.iter().map(counted).sum::<Result<u64>>()?, cluster.total(EVICTED)? as u64];
-        ensure!(counts == [read_keys + pinned_keys + flooded - left; 2], "{counts:?} were evicted and {left} are left");
+        // A delete whose leader changes on the way has an unknown outcome, and is not counted.
+        let gone = read_keys + pinned_keys + flooded - left;
+        ensure!(counts[0] == counts[1] && (gone * 19 / 20..=gone).contains(&counts[0]), "{counts:?} of {gone} count");
         Ok(left)
     })?;
     println!("wrote {flooded} keys in {took:.0?}; {left} are left, and {capacity} fill the tiers");
@@ -190,7 +192,10 @@ fn five_times_the_capacity_meets_no_oom_and_the_keys_that_are_read_stay() -> Res
 #[suite::long]
 #[test]
 fn a_move_evicts_nothing_and_a_full_follower_makes_its_own_room() -> Result<()> {
-    let cluster = Cluster::start(spec("AllKeys", 16, 24).paused())?;
+    // With these limits, a move may fill the only tier of its target.
+    let one_tier = spec("AllKeys", 40, 0).pool(json!({"tiers": [{"name": "hot", "size": "40Mi"}]})).paused();
+    let permissive = one_tier.object("StorageTier", "hot", json!({"watermarks": {"highPercent": 99}}));
+    let cluster = Cluster::start(permissive.policy(json!({"triggers": {"diskUsagePercent": 100}})))?;
     SHARDS[1..].iter().try_for_each(|start| cluster.split(start))?;
     until_policy(&cluster, &NODES, "allkeys-lfu")?;
     // Each node gets two of the three shards.
@@ -210,9 +215,11 @@ fn a_move_evicts_nothing_and_a_full_follower_makes_its_own_room() -> Result<()> 
     cluster.transfer_leadership("a", second)?;
     cluster.transfer_leadership("z", third)?;
     thread::sleep(Duration::from_secs(3));
+    let used = cluster.metric(full, "thermocline_tier_size_bytes{tier=\"hot\"}")?;
+    ensure!(used > f64::from(32 << 20), "the node has only {used} bytes");
     assert_eq!(cluster.total(EVICTED)?, 0.0);
 
-    // The controller is not needed, and neither is a leader that remembers the reads.
+    // Eviction needs no controller.
     cluster.kill_supervisor()?;
     while_reading(&cluster, read_keys, || flood(&cluster, &NODES, "flood", filled..3 * filled))?;
     ensure!(cluster.metric(full, EVICTED)? >= filled as f64, "the follower has evicted too little");
