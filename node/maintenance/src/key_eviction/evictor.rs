@@ -37,7 +37,7 @@ const SNAPSHOT_POLL: Duration = Duration::from_millis(20);
 const SMALL_STORE_BYTES: u64 = 1 << 30;
 /// ... and in a larger store the dense ones, when this part of the capacity was written.
 const PASS_SHARE: u64 = 20;
-/// A sample reads at about so many places, and serves until this part of the capacity was written.
+/// A sample reads at about so many places, and serves until this part of the capacity was written or evicted.
 const SAMPLE_PLACES: u64 = 48;
 const SAMPLE_SHARE: u64 = 32;
 /// The read counts halve at most once while this part of the capacity is written.
@@ -96,6 +96,7 @@ pub(super) struct Evictor<'a> {
     /// The ranges whose deletes have not freed their space yet.
     unreclaimed: Vec<KeyRange>,
     passed_at: Option<u64>,
+    /// With the time of its sample, which each eviction moves back.
     cutoff: Option<(Rank, u64)>,
     /// The number of halvings, and since when it holds.
     halvings: (u64, u64),
@@ -340,9 +341,10 @@ impl<'a> Evictor<'a> {
         let evicted = self.node.store.evict(listed, cutoff.reads).await.map_err(EvictionError::Delete)?;
         step.has_spared |= evicted.len() < victims.len();
         victims.retain(|victim| evicted.binary_search(&victim.key).is_ok());
-        let bytes = victims.iter().map(|victim| victim.bytes).sum();
+        let bytes: u64 = victims.iter().map(|victim| victim.bytes).sum();
         step.evicted_bytes += bytes;
         self.credit.spend(bytes);
+        self.cutoff = self.cutoff.and_then(|(rank, at)| Some((rank, at.checked_sub(bytes)?)));
         self.node.evicted_keys.inc_by(evicted.len() as u64);
         if let Some(redis) = &self.node.redis {
             Box::pin(redis.evicted(&evicted)).await;
