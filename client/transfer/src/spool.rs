@@ -19,6 +19,7 @@ pub struct Spool {
     file: BufWriter<SpooledTempFile>,
     /// The size of the names and values.
     bytes: usize,
+    has_field_ttls: bool,
 }
 
 impl Spool {
@@ -26,7 +27,8 @@ impl Spool {
     pub fn new(mut first: TypedRecord) -> io::Result<Self> {
         let elements = std::mem::take(&mut first.elements);
         let file = BufWriter::new(SpooledTempFile::new(MEMORY_BYTES));
-        let mut spool = Self { head: TypedRecord { length: 0, offset: 0, ..first }, file, bytes: 0 };
+        let mut spool =
+            Self { head: TypedRecord { length: 0, offset: 0, ..first }, file, bytes: 0, has_field_ttls: false };
         spool.append(&elements)?;
         Ok(spool)
     }
@@ -34,6 +36,11 @@ impl Spool {
     /// The collection without its elements.
     pub const fn head(&self) -> &TypedRecord {
         &self.head
+    }
+
+    /// Whether any element expires.
+    pub(crate) const fn has_field_ttls(&self) -> bool {
+        self.has_field_ttls
     }
 
     /// Replaces the key, the type and the expiry.
@@ -69,6 +76,7 @@ impl Spool {
             }
             self.file.write_all(&element.score.to_ne_bytes()).map_err(explained)?;
             self.file.write_all(&element.expires_at_ms.to_ne_bytes()).map_err(explained)?;
+            self.has_field_ttls |= element.expires_at_ms != 0;
         }
         self.head.length += elements.len() as u64;
         Ok(())

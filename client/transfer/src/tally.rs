@@ -74,10 +74,6 @@ impl Tally {
         }
     }
 
-    pub(crate) fn drop_field_ttls(&self, key: &str, fields: u64) {
-        self.alter(format_args!("{key} loses the TTL of {fields} of its fields, which now never expire"));
-    }
-
     pub(crate) fn warn(&self, warning: &str) {
         self.observer.warn(warning);
     }

@@ -151,6 +151,7 @@ impl RdbWriter {
         let (of, length) = (spool.head().r#type(), spool.head().length);
         let types = [Type::Hash, Type::Set, Type::SortedSet, Type::List];
         let encoding = types.into_iter().find(|listed| value_type(*listed) == of).and_then(Encoding::of);
+        let encoding = if spool.has_field_ttls() { Some(self.file.field_ttl_encoding()) } else { encoding };
         let elements = spool.into_elements()?.map(|element| element.map(portable));
         if let Some(encoding) = encoding {
             return self.file.collection(key, encoding, length, elements).map(|()| None);

@@ -20,13 +20,13 @@ pub(super) const COMMANDS: &[Command] = &[
     read("dump", 2, dump)
         .differs("The payload is not compressed, and has the oldest RDB version that holds the value."),
     adds("restore", -4, restore)
-        .differs("Ignores `IDLETIME` and `FREQ`. Refuses module types and hash fields with a TTL."),
+        .differs("Ignores `IDLETIME` and `FREQ`. Refuses module types and arrays, and drops the ids of `XADD IDMP`."),
 ];
 
 /// The value in a payload.
 enum Restored {
     String(Bytes),
-    Collection(Type, Vec<Item>),
+    Collection(Type, Vec<Element>),
 }
 
 #[derive(Default)]
@@ -76,6 +76,9 @@ fn dump(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 }
 
 fn elements(tx: &mut Transaction<'_>, collection: &Collection) -> Result<Vec<Element>> {
+    if collection.of() == Type::Hash {
+        return collection.fields(tx);
+    }
     let element = |(name, value): Item| match collection.of() {
         Type::SortedSet => Ok(Element { name, score: Score::decode(&value)?.value(), ..Element::default() }),
         _ => Ok(Element { name, value, ..Element::default() }),
@@ -97,34 +100,27 @@ fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         _ if has_expired && exists => tx.delete(key)?,
         _ if has_expired => {}
         Restored::String(value) => tx.put(key, Entry::new(Kind::Plain, value, expires_at_ms))?,
-        Restored::Collection(Type::Hash, items) => {
-            let fields = items.into_iter().map(|(name, value)| Element::field(name, value, 0));
-            Collection::store_fields(tx, key, fields.collect(), expires_at_ms)?;
-        }
-        Restored::Collection(of, items) => drop(Collection::store(tx, key, of, items, expires_at_ms)?),
+        Restored::Collection(Type::Hash, fields) => drop(Collection::store_fields(tx, key, fields, expires_at_ms)?),
+        Restored::Collection(of, elements) => drop(Collection::store(tx, key, of, items(of, elements), expires_at_ms)?),
     }
     Ok(Reply::OK)
 }
 
 fn parse(tx: &mut Transaction<'_>, payload: &[u8]) -> Result<Restored> {
     tx.charge(0, payload.len())?;
-    let (mut items, mut budget) = (Vec::new(), Ok(()));
-    let parsed = rdb::parse_value(
-        payload,
-        tx.now_ms.unsigned_abs(),
-        tx.is_v3(),
-        &mut |of, Element { name, value, score, .. }| {
-            let bytes = name.len() + value.len();
-            budget = tx.charge(1, bytes).and_then(|()| tx.hold(1, bytes));
-            items.push((name, if of == Type::SortedSet { Score::new(score).encode() } else { value }));
-            if budget.is_ok() { Ok(()) } else { Err(rdb::Error::TooLarge) }
-        },
-    );
+    // Version 3 keeps the expired fields until it stores the hash, so that one without any other is no error.
+    let (mut elements, mut budget, now_ms) =
+        (Vec::new(), Ok(()), if tx.is_v3() { 0 } else { tx.now_ms.unsigned_abs() });
+    let parsed = rdb::parse_value(payload, now_ms, tx.is_v3(), &mut |_, element| {
+        let bytes = element.name.len() + element.value.len();
+        budget = tx.charge(1, bytes).and_then(|()| tx.hold(1, bytes));
+        elements.push(element);
+        if budget.is_ok() { Ok(()) } else { Err(rdb::Error::TooLarge) }
+    });
     budget?;
     match parsed {
         Ok(Value::String(value)) => Ok(Restored::String(value)),
-        Ok(Value::Collection { of, field_ttls: 0 }) => collection(of, items),
-        Ok(Value::Collection { .. }) => Err(Error::new("ERR hash fields with a TTL are not supported")),
+        Ok(Value::Collection { of }) => collection(of, elements),
         Ok(Value::Unsupported(rdb::Unsupported::Oversized)) | Err(rdb::Error::TooLarge) => Err(Error::VALUE_TOO_LARGE),
         Ok(Value::Unsupported(reason)) => Err(format!("ERR cannot restore the key: {reason}").into()),
         Err(rdb::Error::Checksum) => Err(Error::new("ERR DUMP payload version or checksum are wrong")),
@@ -136,12 +132,19 @@ fn parse(tx: &mut Transaction<'_>, payload: &[u8]) -> Result<Restored> {
     }
 }
 
-fn collection(of: Type, mut items: Vec<Item>) -> Result<Restored> {
+fn collection(of: Type, mut elements: Vec<Element>) -> Result<Restored> {
     let mut names = BTreeSet::new();
-    let is_valid = of == Type::List || items.iter().all(|(name, _)| names.insert(name.as_ref()));
-    ensure(is_valid && !items.is_empty(), BAD_FORMAT)?;
+    let is_valid = of == Type::List || elements.iter().all(|element| names.insert(element.name.as_ref()));
+    ensure(is_valid && !elements.is_empty(), BAD_FORMAT)?;
     if of == Type::Stream {
-        items.sort();
+        elements.sort_by(|a, b| a.name.cmp(&b.name));
     }
-    Ok(Restored::Collection(of, items))
+    Ok(Restored::Collection(of, elements))
+}
+
+fn items(of: Type, elements: Vec<Element>) -> Vec<Item> {
+    let item = |Element { name, value, score, .. }| {
+        (name, if of == Type::SortedSet { Score::new(score).encode() } else { value })
+    };
+    elements.into_iter().map(item).collect()
 }

@@ -41,6 +41,11 @@ impl<W: Write> FileWriter<W> {
         self.target.is_none_or(|target| needed <= target)
     }
 
+    /// The encoding of a hash whose fields have TTLs. It is Valkey's, unless the target is Redis.
+    pub fn field_ttl_encoding(&self) -> Encoding {
+        if self.can_hold(Version::Valkey9) { Encoding::VALKEY_FIELD_TTLS } else { Encoding::REDIS_FIELD_TTLS }
+    }
+
     /// Writes the source of a function library.
     pub fn library(&mut self, source: &[u8]) -> io::Result<()> {
         self.require(Version::Redis7_0)?;
@@ -65,8 +70,9 @@ impl<W: Write> FileWriter<W> {
         length: u64,
         elements: impl Iterator<Item = io::Result<Element>>,
     ) -> io::Result<()> {
+        self.require(encoding.version())?;
         self.put_key(key, encoding.tag());
-        put_number(&mut self.buffer, length);
+        encoding.put_start(&mut self.buffer, length);
         let mut written = 0;
         for element in elements {
             encoding.put_element(&mut self.buffer, &element?);

@@ -61,8 +61,9 @@ impl<R: Read> ValueReader<'_, R> {
         if expires_at_ms.is_some_and(|at_ms| at_ms <= self.context.now_ms) {
             return Ok(());
         }
-        self.field_ttls += u64::from(expires_at_ms.is_some());
-        self.emit(Type::Hash, Element::field(name, value, 0))
+        let expires_at_ms = expires_at_ms.unwrap_or(0);
+        check(i64::try_from(expires_at_ms).is_ok(), "expiry of a hash field")?;
+        self.emit(Type::Hash, Element::field(name, value, expires_at_ms))
     }
 
     fn fields_with(&mut self, read: impl Fn(&mut Input<R>) -> Result<(Bytes, Bytes, Option<u64>)>) -> Result<()> {

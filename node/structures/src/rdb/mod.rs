@@ -50,8 +50,6 @@ pub enum Value {
     Collection {
         /// Its type.
         of: Type,
-        /// The number of hash fields that were passed on without their TTL.
-        field_ttls: u64,
     },
     /// A valid value that cannot be stored. Discard the elements that the [`Sink`] received.
     Unsupported(Unsupported),

@@ -3,15 +3,21 @@
 use bytes::BufMut;
 
 use super::packed::{END, LISTPACK_HEADER_BYTES};
-use super::tag;
+use super::{Version, tag};
 use crate::portable::{Element, Type};
+
+/// Redis has 48 bits for the expiry of a field.
+const MAX_REDIS_EXPIRY_MS: u64 = (1 << 48) - 1;
 
 /// An encoding that lists a collection's elements one by one. A server packs a small collection when it loads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Encoding(u8);
 
 impl Encoding {
-    /// `None` for a stream.
+    pub(super) const VALKEY_FIELD_TTLS: Self = Self(tag::VALKEY_HASH_TTLS);
+    pub(super) const REDIS_FIELD_TTLS: Self = Self(tag::REDIS_HASH_TTLS);
+
+    /// `None` for a stream. That of a hash has no room for the TTLs of fields.
     pub const fn of(of: Type) -> Option<Self> {
         match of {
             Type::Hash => Some(Self(tag::HASH)),
@@ -26,10 +32,34 @@ impl Encoding {
         self.0
     }
 
+    pub(super) const fn version(self) -> Version {
+        match self {
+            Self::VALKEY_FIELD_TTLS => Version::Valkey9,
+            Self::REDIS_FIELD_TTLS => Version::Redis7_4,
+            _ => Version::Redis5,
+        }
+    }
+
+    /// Writes what precedes the elements.
+    pub(super) fn put_start(self, out: &mut Vec<u8>, length: u64) {
+        if self == Self::REDIS_FIELD_TTLS {
+            // A lower bound of the expiries. With this one they are absolute, and 0 means none.
+            put_time(out, Some(1));
+        }
+        put_number(out, length);
+    }
+
     pub(super) fn put_element(self, out: &mut Vec<u8>, element: &Element) {
+        if self == Self::REDIS_FIELD_TTLS {
+            put_number(out, element.expires_at_ms.min(MAX_REDIS_EXPIRY_MS));
+        }
         put_string(out, &element.name);
         match self.0 {
-            tag::HASH => put_string(out, &element.value),
+            tag::HASH | tag::REDIS_HASH_TTLS => put_string(out, &element.value),
+            tag::VALKEY_HASH_TTLS => {
+                put_string(out, &element.value);
+                put_time(out, Some(element.expires_at_ms).filter(|at_ms| *at_ms != 0));
+            }
             tag::SORTED_SET => out.put_f64_le(element.score),
             _ => {}
         }

@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes};
 
 use super::checksum::CHECKSUM;
 use super::input::Input;
-use super::output::{Encoding, put_count, put_string};
+use super::output::{Encoding, put_string};
 use super::tag::{self, Dialect};
 use super::value::{Context, ValueReader};
 use super::{Error, Result, Sink, Unsupported, Value, Version, encode_stream, skip};
@@ -34,10 +34,12 @@ pub(crate) fn dump_collection(of: Type, elements: Vec<Element>) -> Result<Bytes>
         stream.body.read_to_end(&mut body)?;
         return Ok(seal(body, stream.version.number()));
     };
+    let has_field_ttls = elements.iter().any(|element| element.expires_at_ms != 0);
+    let encoding = if has_field_ttls { Encoding::VALKEY_FIELD_TTLS } else { encoding };
     let mut body = vec![encoding.tag()];
-    put_count(&mut body, elements.len());
+    encoding.put_start(&mut body, elements.len() as u64);
     elements.iter().for_each(|element| encoding.put_element(&mut body, element));
-    Ok(seal(body, Version::Redis5.number()))
+    Ok(seal(body, encoding.version().number()))
 }
 
 /// The payload from which `RESTORE` creates a stream. Fails if an entry has no fields, or a field no value.

@@ -48,7 +48,8 @@ fn summary((key, elements): &(Key, Vec<Element>)) -> String {
         Value::Unsupported(reason) => return reason.to_string(),
         Value::Collection { of, .. } => *of,
     };
-    let show = |Element { name, value, score, .. }: &Element| match of {
+    let show = |Element { name, value, score, expires_at_ms }: &Element| match of {
+        Type::Hash if *expires_at_ms != 0 => format!("{}={}@{expires_at_ms}", text(name), text(value)),
         Type::Hash => format!("{}={}", text(name), text(value)),
         Type::SortedSet => format!("{}={score}", text(name)),
         _ => text(name),
@@ -126,12 +127,11 @@ fn a_stream_keeps_its_group_and_the_pending_entry_that_was_deleted() {
 }
 
 #[test]
-fn expired_hash_fields_are_left_out_and_other_ttls_are_counted() {
+fn expired_hash_fields_are_left_out_and_other_ttls_are_kept() {
     for server in ["redis-7.4", "valkey-9"] {
         let keys = keys(&saved_by(server), 4_000_000_000_000);
-        for (key, expected) in [("3/ttls", "Hash late=2 never=3"), ("3/large-ttls", "Hash late=2 never=x70")] {
-            assert_eq!(summary(&keys[key]), expected, "{server}");
-            assert_eq!(keys[key].0.value, Value::Collection { of: Type::Hash, field_ttls: 1 });
+        for (key, expected) in [("3/ttls", "3"), ("3/large-ttls", "x70")] {
+            assert_eq!(summary(&keys[key]), format!("Hash late=2@4000000000001 never={expected}"), "{server}");
         }
     }
 }
@@ -210,6 +210,27 @@ fn restore_recreates_a_dumped_key_of_each_type() {
 }
 
 #[test]
+fn a_payload_carries_the_ttls_of_fields() {
+    for len in [3, 300] {
+        let mut database = Database::filled(len);
+        assert_eq!(database.call("HPEXPIRE h 500 FIELDS 1 m1; HSETEX brief PX 100 FIELDS 1 f v"), "*1 :1 :1");
+        let (hash, brief) = (dump(&mut database, "h"), dump(&mut database, "brief"));
+        database.now_ms += 200;
+        assert_eq!(restore(&mut database, "copy 9000", &hash), "+OK");
+        assert_eq!(
+            database.call("HPTTL copy FIELDS 2 m1 m2; PTTL copy; HLEN copy"),
+            format!("*2 :300 :-1 :9000 :{len}")
+        );
+
+        database.options.is_v3 = false;
+        assert!(restore(&mut database, "other 0", &hash).contains("redis-programs-v3"));
+        database.options.is_v3 = true;
+        assert_eq!(restore(&mut database, "copy 0 REPLACE", &brief), "+OK");
+        assert_eq!(database.call("EXISTS copy"), ":0");
+    }
+}
+
+#[test]
 fn restore_applies_its_options() {
     let (mut database, payload) = (Database::default(), dump_string(b"v"));
     for (arguments, reply, state) in [
@@ -228,9 +249,6 @@ fn restore_applies_its_options() {
 
 #[test]
 fn an_invalid_payload_leaves_the_key_unchanged() {
-    let mut expiring = vec![tag::VALKEY_HASH_TTLS, 1];
-    [b"f", b"v"].into_iter().for_each(|string| put_string(&mut expiring, string));
-    expiring.extend(i64::MAX.to_le_bytes());
     let mut database = Database::filled(2);
     for (payload, error) in [
         (dump_string(b"v").slice(2..), "DUMP payload version or checksum are wrong"),
@@ -238,8 +256,8 @@ fn an_invalid_payload_leaves_the_key_unchanged() {
         (seal(b"\x02\x00".to_vec(), 9), "Bad data format"),
         (seal(b"\x03\x01\x01a\xfd".to_vec(), 9), "Bad data format"),
         (seal(b"\x01\x81\xff\xff\xff\xff\xff\xff\xff\xff".to_vec(), 9), "Bad data format"),
-        (seal(expiring[..5].to_vec(), 80), "Bad data format"),
-        (seal(expiring, 80), "hash fields with a TTL are not supported"),
+        (seal(b"\x16\x01\x01f\x01v".to_vec(), 80), "Bad data format"),
+        (seal([&b"\x16\x01\x81"[..], &[0xff; 8], b"\x01f\x01v"].concat(), 12), "Bad data format"),
     ] {
         assert_eq!(restore(&mut database, "h 0 REPLACE", &payload), format!("-ERR {error}"));
         assert_eq!(database.call("HLEN h"), ":2");

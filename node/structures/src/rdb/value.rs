@@ -40,12 +40,11 @@ pub(super) struct ValueReader<'a, R> {
     pub input: &'a mut Input<R>,
     pub context: &'a Context,
     sink: Sink<'a>,
-    pub field_ttls: u64,
 }
 
 impl<'a, R: Read> ValueReader<'a, R> {
     pub(super) fn new(input: &'a mut Input<R>, context: &'a Context, sink: Sink<'a>) -> Self {
-        Self { input, context, sink, field_ttls: 0 }
+        Self { input, context, sink }
     }
 
     /// The dialect must [have](Dialect::has_type) the `encoding`.
@@ -58,7 +57,7 @@ impl<'a, R: Read> ValueReader<'a, R> {
             tag::MODULE_PRE_RELEASE => return Err(Error::PreRelease("a module's value")),
             tag::MODULE => Value::Unsupported(Unsupported::Module(skip::module(self.input)?.0)),
             tag::REDIS_ARRAY => skip::array(self.input).map(|()| Value::Unsupported(Unsupported::Array))?,
-            _ => Value::Collection { of: self.collection(encoding)?, field_ttls: self.field_ttls },
+            _ => Value::Collection { of: self.collection(encoding)? },
         };
         Ok(self.input.unsupported.take().map_or(value, Value::Unsupported))
     }

@@ -126,7 +126,16 @@ impl Source for RdbSource<'_> {
         loop {
             let (mut elements, mut deadlines) = (None, Vec::new());
             let earliest_ms = self.replica.as_ref().map_or(0, |replica| replica.earliest_deadline_ms());
-            match self.reader.next(&mut |_, element| Ok(spool(&mut elements, element)?))? {
+            let is_replica = self.replica.is_some();
+            let record = self.reader.next(&mut |_, mut element| {
+                if is_replica && element.expires_at_ms != 0 {
+                    // A slice would keep all of its listpack in memory.
+                    deadlines.push((Some(Bytes::copy_from_slice(&element.name)), element.expires_at_ms));
+                    element.expires_at_ms = element.expires_at_ms.max(earliest_ms);
+                }
+                Ok(spool(&mut elements, element)?)
+            });
+            match record? {
                 Some(Record::Key(mut key)) => {
                     if let Some(replica) = &self.replica {
                         let Some(database) = replica.database(key.database) else { continue };
@@ -185,11 +194,8 @@ impl RdbSource<'_> {
                 report_dropped();
                 return Ok(Some((name, Content::Small(TypedRecord { value, ..record(stored, ValueType::String) }))));
             }
-            (Ok((stored, name)), Value::Collection { of, field_ttls }, Some(elements)) => {
+            (Ok((stored, name)), Value::Collection { of }, Some(elements)) => {
                 report_dropped();
-                if field_ttls > 0 {
-                    tally.drop_field_ttls(&label(), field_ttls);
-                }
                 let spool = Box::new(elements.with_head(record(stored, value_type(of))));
                 let content =
                     if spool.fits_one_request() { Content::Small(spool.into_record()?) } else { Content::Large(spool) };

@@ -53,8 +53,8 @@ fn every_encoding_of_a_hash_yields_its_fields() {
     let (names, values) = (listpack(&["a", "b"]), listpack(&["7", "1", "2"]));
     for (value, expected) in [
         (zipmap(), "Hash a=1 b=x300"),
-        (absolute, "Hash a=1 b=2"),
-        ([&[tag::REDIS_HASH_LISTPACK_TTLS_PRE_RELEASE][..], &triples].concat(), "Hash a=1 b=2"),
+        (absolute, "Hash a=1 b=2@4102444800000"),
+        ([&[tag::REDIS_HASH_LISTPACK_TTLS_PRE_RELEASE][..], &triples].concat(), "Hash a=1 b=2@4102444800000"),
         ([&[tag::REDIS_HASH_TEMPLATE_LISTPACK, 0][..], &names, &values].concat(), "Hash a=1 b=2"),
         ([&[tag::REDIS_HASH_TEMPLATE_LISTPACK_REF][..], &values].concat(), "Hash a=1 b=2"),
         (b"\x1f\x01\x02\x01a\x01b\xc0\x01\xc0\x02".to_vec(), "Hash a=1 b=2"),

@@ -112,3 +112,15 @@ fn a_target_is_never_exceeded() {
     let (file, _) = writer.finish().unwrap();
     assert!(file.starts_with(b"REDIS0012") && read(&file, 0).unwrap().is_empty());
 }
+
+#[test]
+fn the_ttls_of_fields_are_written_for_valkey_unless_the_target_is_redis() {
+    let fields = [Element::field("a".into(), "1".into(), 7000), Element::field("b".into(), "2".into(), 0)];
+    for (target, expected) in [(None, Version::Valkey9), (Some(Version::Redis7_4), Version::Redis7_4)] {
+        let mut writer = FileWriter::new(Vec::new(), target).unwrap();
+        writer.collection(KEY, writer.field_ttl_encoding(), 2, fields.iter().cloned().map(Ok)).unwrap();
+        let (mut file, version) = writer.finish().unwrap();
+        file[..HEADER_BYTES].copy_from_slice(version.header());
+        assert_eq!((version, &keys(&file, 0)["0/k"].1[..]), (expected, &fields[..]));
+    }
+}

@@ -68,7 +68,7 @@ fn an_rdb_file_is_verified_and_its_databases_survive_an_export() -> Result<()> {
     expect(cluster.thermoctl(&["import"]).arg(path("dump.rdb")), 6, &["truncated", "nothing was written"]);
     assert_eq!(ours.call("EXISTS text")?.text, b"0");
     std::fs::write(path("dump.rdb"), saved)?;
-    expect(cluster.thermoctl(&["import"]).arg(path("dump.rdb")), 6, &[r#""records": 19,"#, "database 3 loses the TTL"]);
+    expect(cluster.thermoctl(&["import"]).arg(path("dump.rdb")), 0, &[r#""records": 19,"#]);
 
     // A scan passes over the other databases, also when its limit ends among them.
     ours.pipeline(&[vec!["SET".into(), Bytes::from_static(b"\xff\xfe\xff\xff\xff"), "last".into()]])?;
@@ -93,6 +93,7 @@ fn an_rdb_file_is_verified_and_its_databases_survive_an_export() -> Result<()> {
     ] {
         assert_eq!(ours.call(line)?.text, reply.as_bytes(), "{line}");
     }
+    assert_eq!(ours.call("HPEXPIRETIME p:ttls FIELDS 1 late")?.items[0].text, b"4000000000001");
     cluster.finish()
 }
 
@@ -122,6 +123,7 @@ fn an_rdb_file_and_dump_payloads_carry_every_type() -> Result<()> {
     pair.compare(&[command("SELECT 15")])?;
     let (mut keys, long) = (fill(&mut pair.valkey)?, "long".repeat(1250));
     fill_stream(&mut pair.valkey)?;
+    pair.valkey.call("HSETEX m:HSET PXAT 4102444800000 FIELDS 1 a 1")?;
     pair.valkey.pipeline(&[&format!("COPY events {long}"), "SET  x", "SAVE"].map(command))?;
     keys.extend(["events".into(), long.into(), Bytes::new()]);
     let file = format!("{}/dump.rdb", str::from_utf8(&pair.valkey.call("CONFIG GET dir")?.items[1].text)?);

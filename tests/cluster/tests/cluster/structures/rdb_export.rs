@@ -84,6 +84,10 @@ fn valkey_loads_every_kind_of_key() -> Result<()> {
     export(&[], &[r#""rdbVersion": 10,"#]);
     check_with_valkey(&cluster, &file)?;
 
+    let expiring = ["HSETEX m:HSET PXAT 4102444800000 FIELDS 1 a 1", "HSETEX session PXAT 4102444800000 FIELDS 1 b 2"];
+    write_all(&mut ours, &expiring.map(command))?;
+    export(&[], &[r#""rdbVersion": 80,"#]);
+
     fill_stream(&mut ours)?;
     let separator = [&[0; 32][..], b"\x01TCE"].concat();
     for name in [&b""[..], b"\xff\xff", b"\xff\xfe\xff\xff\xff", &separator, &[b'n'; 60_000]] {
