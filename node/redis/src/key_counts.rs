@@ -1,7 +1,7 @@
 //! The key counts of `INFO`: exact for small databases, and from the shards' own counts for large ones.
 //!
-//! Many clients send `INFO` whenever they connect. A node therefore runs one count at a time in the background, bounds the records that it
-//! lists, and pauses after a slow count.
+//! Many clients send `INFO` whenever they connect, so it lists at most one short page unless it names the section. A node runs one count
+//! of each kind at a time in the background, and pauses after a slow one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,11 +17,23 @@ use crate::{Failure, Frontend, KeyCount};
 const SHORT_COUNT: Duration = Duration::from_millis(250);
 const PAUSE_FACTOR: u32 = 4;
 const MAX_PAUSE: Duration = Duration::from_secs(10);
-/// The smallest databases are listed, as long as that is expected to read at most this much in all.
-const LISTED_RECORDS: u64 = 25_000;
-const LISTED_BYTES: u64 = 32 << 20;
-/// Ends the listing of a database that has outgrown its estimate.
-const MAX_PAGES: usize = 32;
+
+/// The limits of one count.
+struct Effort {
+    /// The smallest databases are listed, as long as that is expected to read at most this much in all.
+    records: u64,
+    bytes: u64,
+    /// Ends the listing of a database that has outgrown its estimate.
+    pages: usize,
+    /// The time for which a client waits for the result.
+    wait: Duration,
+}
+
+/// By whether the client has named the section.
+const EFFORTS: [Effort; 2] = [
+    Effort { records: 256, bytes: 256 << 10, pages: 1, wait: Duration::from_millis(250) },
+    Effort { records: 25_000, bytes: 32 << 20, pages: 32, wait: Duration::from_secs(1) },
+];
 
 impl KeyCount {
     pub(crate) fn average_ttl_ms(&self, now_ms: u64) -> u128 {
@@ -40,26 +52,27 @@ pub(crate) type Databases = BTreeMap<u8, KeyCount>;
 
 #[derive(Default)]
 pub(crate) struct KeyCounts {
-    /// Requests from before this time get the latest result. The running count holds the lock.
-    valid_until: Arc<tokio::sync::Mutex<Option<Instant>>>,
-    latest: Mutex<Databases>,
+    /// For each effort: requests from before this time get the latest result. The running count holds the lock.
+    valid_until: [Arc<tokio::sync::Mutex<Option<Instant>>>; EFFORTS.len()],
+    latest: [Mutex<Databases>; EFFORTS.len()],
 }
 
 impl Frontend {
-    /// Current counts if they are ready within `wait`, and otherwise the latest ones.
-    pub(crate) async fn key_counts(self: &Arc<Self>, wait: Duration) -> Databases {
-        let _ = timeout(wait, Arc::clone(self).refresh_key_counts(Instant::now())).await;
-        self.key_counts.latest.lock().clone()
+    /// Current counts if they are ready soon, and otherwise the latest ones.
+    pub(crate) async fn key_counts(self: &Arc<Self>, is_thorough: bool) -> Databases {
+        let kind = usize::from(is_thorough);
+        let _ = timeout(EFFORTS[kind].wait, Arc::clone(self).refresh_key_counts(kind, Instant::now())).await;
+        self.key_counts.latest[kind].lock().clone()
     }
 
-    async fn refresh_key_counts(self: Arc<Self>, requested: Instant) {
-        let mut valid_until = Arc::clone(&self.key_counts.valid_until).lock_owned().await;
+    async fn refresh_key_counts(self: Arc<Self>, kind: usize, requested: Instant) {
+        let mut valid_until = Arc::clone(&self.key_counts.valid_until[kind]).lock_owned().await;
         if valid_until.is_some_and(|until| requested < until) {
             return;
         }
         let count = async move {
             let started = Instant::now();
-            let counted = self.count_keys().await;
+            let counted = self.count_keys(&EFFORTS[kind], &self.key_counts.latest[kind]).await;
             let took = started.elapsed();
             *valid_until = Some(match counted {
                 Ok(()) if took <= SHORT_COUNT => started,
@@ -72,16 +85,16 @@ impl Frontend {
         let _ = tokio::spawn(count).await;
     }
 
-    async fn count_keys(&self) -> Result<(), Failure> {
+    async fn count_keys(&self, effort: &Effort, latest: &Mutex<Databases>) -> Result<(), Failure> {
         let mut estimates = self.peers.key_estimates().await;
         estimates.retain(|_, estimate| estimate.keys > 0);
-        let mut databases = too_large_to_list(&estimates);
+        let mut databases = too_large_to_list(&estimates, effort);
         // These need not wait for a slow shard.
-        self.key_counts.latest.lock().extend(&databases);
+        latest.lock().extend(&databases);
         let mut walk = Walk::of_databases(|database| !databases.contains_key(&database));
-        for _ in 0..MAX_PAGES {
-            let page = walk.page(&*self.storage, PAGE_RECORDS).await;
-            let Some(page) = page.inspect_err(|_| self.key_counts.latest.lock().extend(&estimates))? else { break };
+        for _ in 0..effort.pages {
+            let page = walk.page(&*self.storage, PAGE_RECORDS.min(effort.records as usize)).await;
+            let Some(page) = page.inspect_err(|_| latest.lock().extend(&estimates))? else { break };
             for key in page {
                 let count = databases.entry(key.database).or_default();
                 count.keys += 1;
@@ -96,15 +109,15 @@ impl Frontend {
                 }
             }
         }
-        *self.key_counts.latest.lock() = databases;
+        *latest.lock() = databases;
         Ok(())
     }
 }
 
-fn too_large_to_list(estimates: &Databases) -> Databases {
+fn too_large_to_list(estimates: &Databases, effort: &Effort) -> Databases {
     let mut databases: Vec<_> = estimates.clone().into_iter().collect();
     databases.sort_by_key(|(_, estimate)| estimate.listing_cost());
-    let (mut records_left, mut bytes_left, mut large) = (LISTED_RECORDS, LISTED_BYTES, Databases::new());
+    let (mut records_left, mut bytes_left, mut large) = (effort.records, effort.bytes, Databases::new());
     for (database, estimate) in databases {
         let (records, bytes) = estimate.listing_cost();
         if records <= records_left && bytes <= bytes_left {

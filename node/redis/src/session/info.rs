@@ -1,17 +1,12 @@
 //! `INFO`. A field without an equivalent in Thermocline is left out.
 
 use std::fmt::Display;
-use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::{REDIS_VERSION, Session, keyword};
 use crate::waiters::Interest;
 use crate::{Frontend, KeyCount, Permission, Topic, table};
-
-/// The time to wait for current key counts, unless the client names their section.
-const SHORT_WAIT: Duration = Duration::from_millis(250);
-const LONG_WAIT: Duration = Duration::from_secs(1);
 
 type Section = (&'static str, fn(&Frontend) -> String);
 
@@ -36,13 +31,12 @@ impl Session {
         let render = |(name, section): &Section| format!("# {name}\r\n{}", section(&self.frontend));
         let mut sections: Vec<String> = SECTIONS.iter().filter(|(name, _)| selects(name)).map(render).collect();
         if selects("Keyspace") {
-            let wait = if has("Keyspace") { LONG_WAIT } else { SHORT_WAIT };
-            sections.push(format!("# Keyspace\r\n{}", self.keyspace(wait).await));
+            sections.push(format!("# Keyspace\r\n{}", self.keyspace(has("Keyspace")).await));
         }
         sections.join("\r\n").into()
     }
 
-    async fn keyspace(&self, wait: Duration) -> String {
+    async fn keyspace(&self, is_thorough: bool) -> String {
         if !self.allows(Permission::Read(b"")) {
             return String::new();
         }
@@ -51,7 +45,7 @@ impl Session {
                 (counts.keys, counts.expiring, counts.average_ttl_ms(self.frontend.host.now_ms()));
             format!("db{database}:keys={keys},expires={expiring},avg_ttl={ttl}\r\n")
         };
-        self.frontend.key_counts(wait).await.into_iter().map(line).collect()
+        self.frontend.key_counts(is_thorough).await.into_iter().map(line).collect()
     }
 }
 

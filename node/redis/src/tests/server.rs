@@ -60,6 +60,22 @@ async fn info_lists_only_small_databases_and_a_bounded_part_of_one_without_an_es
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_plain_info_lists_no_database_of_more_than_a_few_keys() {
+    let (frontend, fake) = start_v2();
+    let mut client = Client::of(&frontend);
+    client.call("SET a 1; SELECT 1; SET a 1").await;
+    let (_, entry) = fake.0.lock().records.entries.pop_first().unwrap();
+    fake.0.lock().records.entries.extend((0..2000).map(|key| (key.to_string().into(), entry.clone())));
+    fake.0.lock().estimates = [(0, crate::KeyCount { keys: 1990, records: 1990, ..Default::default() })].into();
+    for command in ["INFO", "INFO all"] {
+        let reply = client.call(command).await.replace(",expires=0,avg_ttl=0", "");
+        assert!(reply.ends_with("db0:keys=1990 db1:keys=1 "), "{reply}");
+    }
+    assert!(fake.0.lock().scanned <= 2);
+    assert!(client.call("INFO keyspace").await.contains("db0:keys=2000,"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn client_reply_drops_the_replies_of_commands_that_still_run() {
     let mut client = Client::of(&start_v2().0);
     client.send("CLIENT REPLY OFF; INCR a; GET a; NOSUCH; CLIENT REPLY ON; CLIENT REPLY SKIP; INCR a; INCR a").await;

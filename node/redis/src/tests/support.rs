@@ -37,6 +37,8 @@ pub(super) struct State {
     has_delayed: bool,
     pub(super) estimates: BTreeMap<u8, KeyCount>,
     pub(super) calls: u64,
+    /// The records that scans have returned.
+    pub(super) scanned: usize,
 }
 
 #[derive(Default)]
@@ -81,7 +83,11 @@ impl Storage for Fake {
 
     fn scan<'a>(&'a self, Scan { start, end, reverse, limit, .. }: Scan<'a>) -> Pending<'a, Vec<(Bytes, Entry)>> {
         let end = if end.is_empty() { &[0xff; 2] } else { end };
-        self.call(move |state| state.records.scan(start, end, reverse, limit).unwrap())
+        self.call(move |state| {
+            let records = state.records.scan(start, end, reverse, limit).unwrap();
+            state.scanned += records.len();
+            records
+        })
     }
 
     fn run(&self, keys: Vec<Bytes>, code: Bytes, read_only: bool) -> Pending<'_, Option<Bytes>> {
