@@ -258,6 +258,24 @@ pub trait Host: Send + Sync {
     fn slow_log(&self) -> Option<&dyn SlowLog> {
         None
     }
+
+    /// The values for `INFO` that cost more to read than the [`status`](Self::status).
+    #[doc(hidden)]
+    fn usage(&self) -> HostUsage {
+        HostUsage::default()
+    }
+}
+
+/// The totals of a node since its start.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HostUsage {
+    pub user_time: Duration,
+    pub system_time: Duration,
+    pub peak_memory_bytes: u64,
+    pub machine_memory_bytes: u64,
+    /// The connections that the listener has refused at its limit.
+    pub rejected_connections: u64,
 }
 
 /// The state of a node.

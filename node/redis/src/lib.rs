@@ -37,6 +37,8 @@ mod table;
 mod tests;
 mod waiters;
 
+#[doc(hidden)]
+pub use backend::HostUsage;
 pub use backend::{
     AuditCompletion, Denied, Failure, Gate, Host, HostStatus, KeyCount, Link, Peers, Pending, Permission, ReadObserver,
     Scan, Storage, Versions,

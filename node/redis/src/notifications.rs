@@ -99,9 +99,10 @@ impl Frontend {
         events::reports_expiry(self.events())
     }
 
-    /// Publishes the `expired` events of stored keys that the sweeper has reclaimed.
+    /// Counts and publishes the `expired` events of stored keys that the sweeper has reclaimed.
     #[doc(hidden)]
     pub async fn expired(self: &Arc<Self>, mut keys: Vec<Bytes>) {
+        self.statistics.expired_keys.add(keys.iter().filter(|key| keys::listed(key) != Listed::Internal).count());
         let events = self.loaded_events().await;
         if keys.is_empty() || !events::reports_expiry(events) {
             return;

@@ -68,6 +68,10 @@ pub struct Statistics {
     pub(crate) hits: Counter,
     pub(crate) misses: Counter,
     pub(crate) evicted_keys: Counter,
+    /// The expired keys that this node has reclaimed as a leader.
+    pub(crate) expired_keys: Counter,
+    /// The host's count at the last `CONFIG RESETSTAT`.
+    pub(crate) rejected_before_reset: AtomicU64,
     /// In the order of the command table.
     pub(crate) commands: Vec<CommandStatistics>,
     errors: [Counter; ERROR_CODES.len()],
@@ -90,7 +94,7 @@ impl Statistics {
 
     pub(crate) fn reset(&self) {
         let Self { slow_clients, received_bytes, sent_bytes, connections, hits, misses, commands, .. } = self;
-        let totals = [slow_clients, received_bytes, sent_bytes, connections, hits, misses];
+        let totals = [slow_clients, received_bytes, sent_bytes, connections, hits, misses, &self.expired_keys];
         let by_command =
             commands.iter().flat_map(|command| [&command.calls, &command.micros, &command.rejected, &command.failed]);
         self.errors_since_reset.lock().clear();

@@ -25,5 +25,7 @@ pub use memory::gate::GatedAllocator;
 #[doc(hidden)]
 pub use network::NetworkSampler;
 pub use pressure::io_stalled_microseconds;
+#[doc(hidden)]
+pub use process::ProcessTotals;
 pub use process::{machine_memory_bytes, resident_bytes, used_cpu_ticks};
 pub use saturation::SaturationSampler;

@@ -1,6 +1,7 @@
 //! `CONFIG`. Manifests configure the cluster, so only `notify-keyspace-events` and the parameters of the slow log have an effect.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use thermocline_structures::{Reply, events, glob_matches, keys, parse_integer};
@@ -89,6 +90,8 @@ impl Session {
             ("resetstat", []) => {
                 self.require(Permission::Admin)?;
                 self.frontend.statistics.reset();
+                let rejected = self.frontend.host.usage().rejected_connections;
+                self.frontend.statistics.rejected_before_reset.store(rejected, Ordering::Relaxed);
                 Ok(Reply::OK)
             }
             ("set", _) => self.set_parameters(args).await.map(|()| Reply::OK),

@@ -1,22 +1,24 @@
 //! `INFO`. A field without an equivalent in Thermocline is left out.
 
 use std::fmt::Display;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
 use super::{REDIS_VERSION, Session, keyword};
 use crate::waiters::Interest;
-use crate::{Frontend, KeyCount, Permission, Topic, table};
+use crate::{Frontend, HostUsage, KeyCount, Permission, Topic, table};
 
 type Section = (&'static str, fn(&Frontend) -> String);
 
-const SECTIONS: [Section; 9] = [
+const SECTIONS: [Section; 10] = [
     ("Server", server),
     ("Clients", clients),
     ("Memory", memory),
     ("Persistence", persistence),
     ("Stats", stats),
     ("Replication", |_| fields(&[("role", &"master"), ("connected_slaves", &0)])),
+    ("CPU", cpu),
     ("Commandstats", commands),
     ("Errorstats", errors),
     ("Cluster", |_| fields(&[("cluster_enabled", &0)])),
@@ -88,13 +90,17 @@ fn clients(frontend: &Frontend) -> String {
 }
 
 fn memory(frontend: &Frontend) -> String {
-    let status = frontend.host.status();
+    let (status, usage) = (frontend.host.status(), frontend.host.usage());
     fields(&[
         ("used_memory", &status.memory_bytes),
         ("used_memory_human", &format!("{:.2}M", status.memory_bytes as f64 / f64::from(1 << 20))),
         ("used_memory_rss", &status.memory_bytes),
+        ("used_memory_peak", &usage.peak_memory_bytes.max(status.memory_bytes)),
+        ("total_system_memory", &usage.machine_memory_bytes),
         ("maxmemory", &status.memory_limit_bytes),
         ("maxmemory_policy", &frontend.host.eviction_policy()),
+        // The ratio of `used_memory_rss` to `used_memory`, which are the same here.
+        ("mem_fragmentation_ratio", &"1.00"),
         ("mem_clients_normal", &frontend.pool.used()),
         ("number_of_cached_scripts", &frontend.registry.count()),
     ])
@@ -112,6 +118,7 @@ fn persistence(_: &Frontend) -> String {
 
 fn stats(frontend: &Frontend) -> String {
     let statistics = &frontend.statistics;
+    let rejected_before = statistics.rejected_before_reset.load(Ordering::Relaxed);
     let [channels, patterns, shard_channels] = Topic::ALL.map(|topic| frontend.subscriptions(topic, &[]).len());
     fields(&[
         ("total_connections_received", &statistics.connections.since_reset()),
@@ -121,6 +128,8 @@ fn stats(frontend: &Frontend) -> String {
         ),
         ("total_net_input_bytes", &statistics.received_bytes.since_reset()),
         ("total_net_output_bytes", &statistics.sent_bytes.since_reset()),
+        ("rejected_connections", &frontend.host.usage().rejected_connections.saturating_sub(rejected_before)),
+        ("expired_keys", &statistics.expired_keys.since_reset()),
         ("evicted_keys", &statistics.evicted_keys.since_reset()),
         ("evicted_clients", &statistics.slow_clients.since_reset()),
         ("keyspace_hits", &statistics.hits.since_reset()),
@@ -130,6 +139,12 @@ fn stats(frontend: &Frontend) -> String {
         ("pubsubshard_channels", &shard_channels),
         ("total_error_replies", &statistics.errors_since_reset().values().sum::<u64>()),
     ])
+}
+
+fn cpu(frontend: &Frontend) -> String {
+    let HostUsage { user_time, system_time, .. } = frontend.host.usage();
+    let [system, user] = [system_time, user_time].map(|time| format!("{:.6}", time.as_secs_f64()));
+    fields(&[("used_cpu_sys", &system), ("used_cpu_user", &user)])
 }
 
 fn commands(frontend: &Frontend) -> String {

@@ -22,4 +22,7 @@ async fn a_restarted_node_reports_the_reclaimed_keys_that_are_absent() {
     restarted.expired(vec!["extended".into(), keys::system(b"s"), keys::stored(2, &"gone".into())]).await;
     assert_eq!(listener.call("PING").await, "*4 pmessage * __keyevent@2__:expired gone");
     assert!(restarted.reports_expiry());
+    let replies = Client::of(&restarted).call("INFO stats; CONFIG RESETSTAT; INFO stats").await;
+    let (before, after) = replies.split_once("+OK").unwrap();
+    assert!(before.contains("expired_keys:2 ") && after.contains("expired_keys:0 "), "{replies}");
 }

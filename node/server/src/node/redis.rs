@@ -24,7 +24,7 @@ impl Node {
             Listening { port: listener.local_addr().map_or(0, |address| address.port()), max_clients: limits.kv / 2 };
         let frontend = redis::frontend(&self.facade, self.facade.cluster.clone()?, plane, listening, seed("redis"));
         limits.kv -= listening.max_clients;
-        let acceptor = self.acceptor("redis", listening.max_clients, &self.accepting);
+        let acceptor = self.acceptor(redis::LISTENER, listening.max_clients, &self.accepting);
         let (served, security) = (Arc::clone(&frontend), self.security.clone());
         let announcement = Arc::new(self.protocols.announcement.clone());
         self.listen(acceptor, listener, move |connection| {

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use thermocline_cluster::Cluster;
 use thermocline_proto::v1::key_eviction::Policy;
-use thermocline_redis::{Frontend, Host, HostStatus, SlowLog};
+use thermocline_redis::{Frontend, Host, HostStatus, HostUsage, SlowLog};
+use thermocline_system::{ProcessTotals, Roots};
 
 use self::peers::OtherNodes;
 pub(crate) use self::service::PeersService;
@@ -19,6 +20,8 @@ use crate::facade::Facade;
 use crate::memory;
 use crate::service::kv::ShardPlane;
 
+/// The listener's label in the metrics.
+pub(crate) const LISTENER: &str = "redis";
 /// Leaves room for a largest value in a request, a reply and a subscriber's queue.
 const MIN_BUFFER_BYTES: u64 = 32 << 20;
 
@@ -83,5 +86,12 @@ impl Host for ThisNode {
 
     fn slow_log(&self) -> Option<&dyn SlowLog> {
         Some(&*self.facade.metrics.slow_log)
+    }
+
+    fn usage(&self) -> HostUsage {
+        let ProcessTotals { user_time, system_time, peak_memory_bytes, machine_memory_bytes, .. } =
+            ProcessTotals::read(&Roots::default().proc);
+        let rejected_connections = self.facade.metrics.resources.listener(LISTENER).refused.get();
+        HostUsage { user_time, system_time, peak_memory_bytes, machine_memory_bytes, rejected_connections }
     }
 }
