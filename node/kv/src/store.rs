@@ -270,13 +270,18 @@ impl Store {
 
     /// The version of each key, or `None` if it does not exist. It needs no archived value.
     pub async fn versions(&self, keys: &[Bytes]) -> Result<Vec<Option<u64>>> {
-        let (options, mut versions) =
+        self.summarize(keys, |record| record.version).await
+    }
+
+    /// As [`versions`](Self::versions), for any summary of a record. The record has a value only if it is a collection's head.
+    pub async fn summarize<T>(&self, keys: &[Bytes], summary: fn(v1::DetailedRecord) -> T) -> Result<Vec<Option<T>>> {
+        let (options, mut summaries) =
             (wire::ReadKeys { omit_plain_values: true, peek: true, ..wire::ReadKeys::default() }, Vec::new());
         for keys in keys.chunks(VERSIONS_PER_READ) {
             let records = self.dispatcher.read_all(keys, &options, &mut ReadLimit::none()).await?;
-            versions.extend(records.into_iter().map(|record| Some(record?.version)));
+            summaries.extend(records.into_iter().map(|record| record.map(summary)));
         }
-        Ok(versions)
+        Ok(summaries)
     }
 
     /// For each missing key, a number that changes when the key is written. It may also change after a failover, a split or a merge,

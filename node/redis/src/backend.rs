@@ -11,7 +11,7 @@ use thermocline_structures::{Entry, Grant, Kind};
 use tokio_util::sync::CancellationToken;
 
 use crate::compat::CONCURRENT_READS;
-use crate::{Message, SlowLog, Topic};
+use crate::{Changes, Message, SlowLog, Stamp, Topic};
 
 /// A failed call of [`Storage`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,6 +80,19 @@ pub trait Storage: Send + Sync {
         let version =
             move |key: Bytes| async move { Ok((key.clone(), self.get(key).await?.map(|entry| entry.version))) };
         Box::pin(stream::iter(keys).map(version).buffered(CONCURRENT_READS).try_collect())
+    }
+
+    /// As [`versions`](Self::versions), with the deadlines that client-side caching needs.
+    #[doc(hidden)]
+    fn stamps(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Stamp>>> {
+        let stamp = move |key: Bytes| async move { Ok(self.peek(key).await?.as_ref().map(Stamp::of)) };
+        Box::pin(stream::iter(keys).map(stamp).buffered(CONCURRENT_READS).try_collect())
+    }
+
+    /// Opens the feed of all changes. While it ends or stalls, clients that cache keys are told to flush them.
+    #[doc(hidden)]
+    fn changes(&self) -> Changes {
+        stream::empty().boxed()
     }
 
     /// Reads a range, elements included.
@@ -257,6 +270,12 @@ pub trait Host: Send + Sync {
     #[doc(hidden)]
     fn slow_log(&self) -> Option<&dyn SlowLog> {
         None
+    }
+
+    /// Client ids count up from here. It should differ between nodes, so that an id from another node names no connection.
+    #[doc(hidden)]
+    fn client_id_base(&self) -> u64 {
+        0
     }
 
     /// The values for `INFO` that cost more to read than the [`status`](Self::status).

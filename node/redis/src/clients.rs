@@ -8,12 +8,16 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::tracking::Inbox;
+
 pub(crate) struct Client {
     pub(crate) id: u64,
     pub(crate) address: String,
     /// Cancelling it closes the connection.
     pub(crate) closed: CancellationToken,
     pub(crate) details: Mutex<Details>,
+    /// The invalidations that other connections redirect to this one.
+    pub(crate) redirected: Inbox,
     opened: Instant,
 }
 
@@ -26,6 +30,9 @@ pub(crate) struct Details {
     pub(crate) last_command: Option<(&'static str, Instant)>,
     pub(crate) database: u8,
     pub(crate) uses_resp3: bool,
+    pub(crate) is_tracking: bool,
+    /// Whether an edge relays the connection.
+    pub(crate) is_relayed: bool,
     /// By [`Topic`](crate::Topic).
     pub(crate) subscriptions: [usize; 3],
 }
@@ -35,16 +42,20 @@ impl Client {
         self.details.lock().subscriptions != [0; 3]
     }
 
+    /// An edge that answers reads itself could put a reply into the middle of an invalidation.
+    pub(crate) fn accepts_redirects(&self) -> bool {
+        let details = self.details.lock();
+        !details.is_relayed || details.is_tracking || details.subscriptions != [0; 3]
+    }
+
     /// The client's line in `CLIENT LIST`.
     pub(crate) fn describe(&self, is_blocked: bool) -> String {
         let Self { id, address, opened, .. } = self;
-        let flags = match (self.is_subscriber(), is_blocked) {
-            (true, true) => "Pb",
-            (true, false) => "P",
-            (false, true) => "b",
-            (false, false) => "N",
-        };
+        let is_subscriber = self.is_subscriber();
         let details = self.details.lock();
+        let flags = [(is_subscriber, 'P'), (is_blocked, 'b'), (details.is_tracking, 't')];
+        let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
+        let flags = if flags.is_empty() { "N" } else { &flags };
         let Details { name, user, library, library_version, database, subscriptions: [sub, psub, ssub], .. } =
             &*details;
         let (command, used) = details.last_command.unwrap_or(("NULL", *opened));
@@ -57,22 +68,30 @@ impl Client {
     }
 }
 
-#[derive(Default)]
 pub(crate) struct Clients {
     last_id: AtomicU64,
     open: Mutex<BTreeMap<u64, Arc<Client>>>,
 }
 
 impl Clients {
-    pub(crate) fn add(&self, address: String, closed: CancellationToken) -> Arc<Client> {
+    pub(crate) fn new(id_base: u64) -> Self {
+        Self { last_id: AtomicU64::new(id_base), open: Mutex::default() }
+    }
+
+    pub(crate) fn add(&self, address: String, closed: CancellationToken, redirected: Inbox) -> Arc<Client> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
-        let client = Arc::new(Client { id, address, closed, details: Mutex::default(), opened: Instant::now() });
+        let client = Client { id, address, closed, details: Mutex::default(), redirected, opened: Instant::now() };
+        let client = Arc::new(client);
         self.open.lock().insert(id, Arc::clone(&client));
         client
     }
 
     pub(crate) fn remove(&self, id: u64) {
         self.open.lock().remove(&id);
+    }
+
+    pub(crate) fn get(&self, id: u64) -> Option<Arc<Client>> {
+        self.open.lock().get(&id).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Client>> {

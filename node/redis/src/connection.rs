@@ -76,7 +76,7 @@ pub(crate) struct Connection {
     /// Ends the [`HALF_CLOSE_GRACE`] of the running reads. Postponing a timer takes no lock, unlike arming a new one.
     grace: Option<Pin<Box<Sleep>>>,
     /// Set if an edge relays the connection.
-    pub(crate) relay: Option<Arc<Mutex<Relay>>>,
+    relay: Option<Arc<Mutex<Relay>>>,
 }
 
 impl Connection {
@@ -93,6 +93,11 @@ impl Connection {
             relay: None,
             session,
         }
+    }
+
+    pub(crate) fn relay_through(&mut self, relay: Arc<Mutex<Relay>>) {
+        self.session.client.details.lock().is_relayed = true;
+        self.relay = Some(relay);
     }
 
     pub(crate) async fn serve(mut self) {

@@ -21,6 +21,7 @@ use crate::notifications::Notifications;
 use crate::registry::Registry;
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::tracking::Tracking;
 use crate::waiters::Waiters;
 use crate::{Gate, Host, Link, Message, Peers, Statistics, Storage, Topic};
 
@@ -50,6 +51,7 @@ pub struct Frontend {
     pub(crate) registry: Registry,
     pub(crate) libraries: LibraryCache,
     pub(crate) key_counts: KeyCounts,
+    pub(crate) tracking: Tracking,
     /// The values from `CONFIG SET`, which only `CONFIG GET` reads.
     pub(crate) encoding_parameters: Mutex<BTreeMap<String, i64>>,
     /// The factor on the limits of a program.
@@ -75,11 +77,12 @@ impl Frontend {
         Arc::new(Self {
             storage,
             peers,
+            clients: Clients::new(host.client_id_base()),
             host,
+            tracking: Tracking::new(&pool),
             hub: Hub::new(Arc::clone(&pool), Arc::clone(&statistics)),
             pool,
             statistics,
-            clients: Clients::default(),
             cursors: Mutex::new(Cursors::new(random.random())),
             blocking: Semaphore::new(BLOCKING_PROGRAMS),
             compilers: Semaphore::new(COMPILERS),

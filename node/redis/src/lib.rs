@@ -4,8 +4,8 @@
 //! programs of `thermocline_structures`.
 //!
 //! Reading order: `connection` (I/O and backpressure), `parser`, `table` (the commands), `session` (dispatch and batching), then
-//! `waiters` (blocked clients), `registry` and `libraries` (scripts), `hub` (subscriptions) and `memory` (the bound on all buffers).
-//! `proxy` is the port of an edge, and `relay` its other end.
+//! `waiters` (blocked clients), `registry` and `libraries` (scripts), `hub` (subscriptions), `tracking` (client-side caching) and
+//! `memory` (the bound on all buffers). `proxy` is the port of an edge, and `relay` its other end.
 
 mod backend;
 mod clients;
@@ -35,6 +35,7 @@ mod striped;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tracking;
 mod waiters;
 
 #[doc(hidden)]
@@ -56,3 +57,5 @@ pub use relay::{Checkpoint, Forwarded, Relayed};
 pub use slow_log::{SlowCommands, SlowLog};
 pub use statistics::{Counter, Statistics};
 pub use striped::Striped;
+#[doc(hidden)]
+pub use tracking::{Change, ChangeBatch, Changes, Stamp};

@@ -93,10 +93,10 @@ impl Frontend {
         }
     }
 
-    /// Whether `expired` events are enabled, so that expired keys should be reclaimed without delay.
+    /// Whether `expired` events are enabled or caching clients have asked for it, so that expired keys should be reclaimed without delay.
     #[doc(hidden)]
     pub fn reports_expiry(self: &Arc<Self>) -> bool {
-        events::reports_expiry(self.events())
+        self.signals.wants_prompt_expiry() || events::reports_expiry(self.events())
     }
 
     /// Counts and publishes the `expired` events of stored keys that the sweeper has reclaimed.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_structures::{Block, Memory, Output, Program, reply_len};
+use thermocline_structures::{Block, Memory, Output, Program, events, reply_len};
 
 use crate::error::Result;
 use crate::{Failure, Frontend};
@@ -12,6 +12,8 @@ use crate::{Failure, Frontend};
 pub(crate) struct Replies {
     encoded: Bytes,
     block: Option<Block>,
+    /// The stored keys that the program has reported as changed.
+    pub(crate) changed: Vec<Bytes>,
 }
 
 impl Replies {
@@ -72,13 +74,15 @@ impl Frontend {
         Ok(self.storage.watch_tokens(keys).await? == expected)
     }
 
-    /// Sends a program's messages and wake-ups, and returns its replies or its refusal.
-    pub(crate) async fn accept(self: &Arc<Self>, output: Output) -> Result<Replies> {
+    /// Sends a program's messages, wake-ups and invalidations, and returns its replies or its refusal.
+    pub(crate) async fn accept(self: &Arc<Self>, mut output: Output) -> Result<Replies> {
         if let Some(refusal) = output.refusal {
             return Err(refusal.into());
         }
+        let changed = events::take_changes(&mut output.messages);
+        self.tracking.invalidate(&changed);
         self.announce(output.ready, output.messages).await;
-        Ok(Replies { encoded: output.replies, block: output.block })
+        Ok(Replies { encoded: output.replies, block: output.block, changed })
     }
 
     /// Runs pipelined commands together. `None`, without effect, if they are to run shard by shard. After [`Failure::Invalid`], they

@@ -52,7 +52,7 @@ pub struct Checkpoint {
     pub database: u8,
     /// The encoding of replies.
     pub protocol: Protocol,
-    /// The prefixes of the names that a cache may serve. Empty without a login, in a transaction, and while the session watches keys,
+    /// The prefixes of the names that a cache may serve. Empty without a login, in a transaction, and while the session watches or tracks keys,
     /// is subscribed or has its replies turned off.
     pub readable: Vec<Bytes>,
 }
@@ -131,7 +131,7 @@ impl Frontend {
     ) -> BoxFuture<'static, ()> {
         let (relay, shutdown) = (Arc::new(Mutex::new(Relay::default())), link.shutdown());
         let mut connection = self.connect(Box::new(RelayedStream(Arc::clone(&relay))), link, gate);
-        connection.relay = Some(Arc::clone(&relay));
+        connection.relay_through(Arc::clone(&relay));
         let (mut commands, mut serving) = (Some(commands), Some(Box::pin(connection.serve())));
         Box::pin(poll_fn(move |context| {
             if commands.take_if(|commands| relay.lock().poll_abort(commands, context).is_ready()).is_some() {

@@ -41,6 +41,8 @@ pub(crate) enum Signal {
     Scripts,
     /// The new flags of keyspace notifications.
     Settings(u16),
+    /// The sender's caching clients need expired keys and fields reclaimed without delay.
+    PromptExpiry,
 }
 
 impl Signal {
@@ -49,6 +51,7 @@ impl Signal {
             Self::Ready(key) => (b'r', key),
             Self::Waiting => (b'w', Bytes::new()),
             Self::Scripts => (b's', Bytes::new()),
+            Self::PromptExpiry => (b'p', Bytes::new()),
             Self::Settings(events) => (b'c', Bytes::copy_from_slice(&events.to_be_bytes())),
         };
         Message { channel: [keys::PREFIX, &[tag]].concat().into(), payload, sharded: true }
@@ -59,6 +62,7 @@ impl Signal {
             (b"r", _) => Some(Self::Ready(message.payload.clone())),
             (b"w", _) => Some(Self::Waiting),
             (b"s", _) => Some(Self::Scripts),
+            (b"p", _) => Some(Self::PromptExpiry),
             (b"c", &[high, low]) => Some(Self::Settings(u16::from_be_bytes([high, low]))),
             _ => None,
         }
@@ -70,6 +74,18 @@ pub(crate) struct Signals {
     outbox: Mutex<Outbox>,
     /// The last time at which a client was blocked. `Some` while the polling task runs.
     last_blocked: Mutex<Option<Instant>>,
+    /// The last [`Signal::PromptExpiry`] of any node.
+    last_expiry_request: Mutex<Option<Instant>>,
+}
+
+impl Signals {
+    pub(crate) fn request_prompt_expiry(&self) {
+        *self.last_expiry_request.lock() = Some(Instant::now());
+    }
+
+    pub(crate) fn wants_prompt_expiry(&self) -> bool {
+        self.last_expiry_request.lock().is_some_and(|heard| heard.elapsed() <= LEASE)
+    }
 }
 
 #[derive(Default)]
@@ -112,6 +128,7 @@ impl Frontend {
             Some(Signal::Waiting) => self.signals.outbox.lock().last_heartbeat = Some(Instant::now()),
             Some(Signal::Scripts) => self.registry.forget(),
             Some(Signal::Settings(events)) => self.notifications.set(events),
+            Some(Signal::PromptExpiry) => self.signals.request_prompt_expiry(),
             None => return false,
         }
         true

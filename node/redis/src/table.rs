@@ -102,7 +102,7 @@ const GROUPS: [(&str, &[Row]); 7] = [
     ]),
     ("connection", &[
         ("auth", -2, Action::Standalone(Standalone::Auth), "Logs in as a StorageUser. Without a name, the user is `default`. A cluster without security accepts any login."),
-        ("client", -2, Action::Local(Local::Client), "Only `ID`, `GETNAME`, `SETNAME`, `SETINFO`, `INFO`, `NO-EVICT`, `REPLY`, `UNBLOCK`, `LIST` and `KILL`. The last three need an admin and see one node. The last two filter by `ID`, `ADDR`, `USER`, `TYPE` and `SKIPME`."),
+        ("client", -2, Action::Local(Local::Client), "Only `ID`, `GETNAME`, `SETNAME`, `SETINFO`, `INFO`, `NO-EVICT`, `REPLY`, those of [client-side caching](redis.md#client-side-caching), `UNBLOCK`, `LIST` and `KILL`. The last three need an admin and see one node. The last two filter by `ID`, `ADDR`, `USER`, `TYPE` and `SKIPME`."),
         ("echo", 2, Action::Local(Local::Echo), ""),
         ("hello", -1, Action::Standalone(Standalone::Hello), ""),
         ("ping", -1, Action::Local(Local::Ping), ""),

@@ -5,6 +5,7 @@ mod tests;
 
 use bytes::Bytes;
 
+use crate::keys::{self, Listed};
 use crate::{Command, Publication};
 
 // Programs and the stored setting contain these bits.
@@ -22,6 +23,12 @@ const NEW: u16 = 1 << 10;
 const KEYSPACE: u16 = 1 << 11;
 const KEYEVENT: u16 = 1 << 12;
 const KEY_MISS: u16 = 1 << 13;
+/// No letter sets this bit. It asks a program for the keys that it has changed, and older builds ignore it.
+pub const REPORT_CHANGES: u16 = 1 << 15;
+
+/// Follows [`keys::PREFIX`] in the channel of such a report.
+const CHANGES_CHANNEL: &[u8] = b"t";
+const MAX_REPORTED_CHANGES: usize = 256;
 
 /// In the order in which `CONFIG GET` prints them.
 const LETTERS: [(u8, u16); 15] = [
@@ -101,6 +108,22 @@ pub fn fields_expired(events: u16, database: u8, name: &Bytes, is_gone: bool) ->
 /// Whether an event that a command has noted is one of a hash, and not of a stream.
 pub(crate) fn is_of_hash(event: &str) -> bool {
     event.starts_with('h')
+}
+
+/// The messages that name the first of a program's changed keys, if it has [`REPORT_CHANGES`].
+pub(crate) fn change_reports<'a>(events: u16, changed: impl Iterator<Item = &'a Bytes>) -> Vec<Publication> {
+    if events & REPORT_CHANGES == 0 {
+        return Vec::new();
+    }
+    let channel = Bytes::from([keys::PREFIX, CHANGES_CHANNEL].concat());
+    let report = |key: &Bytes| Publication { channel: channel.clone(), payload: key.clone(), sharded: false };
+    changed.filter(|key| keys::listed(key) != Listed::Internal).take(MAX_REPORTED_CHANGES).map(report).collect()
+}
+
+/// Removes the reports of [`REPORT_CHANGES`] from a program's messages, and returns their stored keys.
+pub fn take_changes(messages: &mut Vec<Publication>) -> Vec<Bytes> {
+    let is_report = |message: &mut Publication| message.channel.strip_prefix(keys::PREFIX) == Some(CHANGES_CHANNEL);
+    messages.extract_if(.., is_report).map(|report| report.payload).collect()
 }
 
 /// One put or delete of a key.

@@ -34,6 +34,7 @@ impl Session {
         let needs_all_commands = !self.is_logged_in()
             || self.is_in_transaction()
             || self.transaction.is_watching()
+            || self.caching.is_some()
             || self.is_subscribed()
             || self.reply_mode != ReplyMode::On;
         let readable = match &self.gate {
@@ -122,6 +123,9 @@ impl Session {
         // Subscriptions and watches would escape the revocation of the login that they were made under.
         if self.is_subscribed() || self.transaction.is_watching() {
             return Err(Error::fixed("ERR cannot log in while subscribed or watching keys"));
+        }
+        if self.tracks_prefixes() && self.client.details.lock().user.as_bytes() != user {
+            return Err(Error::fixed("ERR cannot log in as another user while tracking prefixes"));
         }
         if let Some(gate) = &mut self.gate {
             gate.log_in(user, password).await.map_err(|Denied(reason)| format!("WRONGPASS {reason}"))?;

@@ -78,6 +78,7 @@ impl Session {
         let mut memory = self.frontend.pool.reservation(ALLOWANCE);
         memory.resize(footprint(&call.words) + footprint(&keys) + keys.len() * QUEUE_OVERHEAD).await?;
         let waiter = self.frontend.waiters.register(self.client.id, interest(&call, self.client.id), keys);
+        self.track_reads(std::slice::from_ref(&call)).await;
         let program = self.program(std::slice::from_ref(&call));
         let executed = self.frontend.execute(program).await;
         self.log_if_slow(call.spec.name, std::slice::from_ref(&call), started.elapsed());
@@ -141,6 +142,7 @@ impl Session {
     ///
     /// A value of another type does not end the wait, so the program also reads the types of the sources.
     async fn retry(&mut self, Parked { call, waiter, .. }: &Parked) -> Result<Option<Bytes>> {
+        self.track_reads(std::slice::from_ref(call)).await;
         let (mut program, sources) = (self.program(&[]), sources(call));
         sources.iter().for_each(|name| program.push(&[Bytes::from_static(b"type"), name.clone()]));
         // Only a program's last command can block.

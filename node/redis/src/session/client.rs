@@ -46,6 +46,7 @@ impl Session {
     pub(super) fn reset(&mut self) -> Reply {
         self.take_transaction();
         self.drop_subscriptions();
+        self.stop_tracking();
         self.set_protocol(Protocol::Resp2);
         self.set_database(0);
         self.set_reply_mode(ReplyMode::On);
@@ -54,7 +55,7 @@ impl Session {
         Reply::Status("RESET")
     }
 
-    pub(super) fn client_command(&mut self, subcommand: &[u8], args: &[Bytes]) -> Result<Reply> {
+    pub(super) async fn client_command(&mut self, subcommand: &[u8], args: &[Bytes]) -> Result<Reply> {
         let details = &self.client.details;
         match (keyword(subcommand).as_str(), args) {
             ("setname", [name]) => details.lock().name = label(name)?,
@@ -69,6 +70,10 @@ impl Session {
                 "skip" | "off" => ReplyMode::Off,
                 _ => return Err(Error::SYNTAX),
             }),
+            ("tracking", [switch, options @ ..]) => self.set_tracking(switch, options).await?,
+            ("caching", [answer]) => self.set_caching(answer)?,
+            ("trackinginfo", []) => return Ok(self.tracking_info()),
+            ("getredir", []) => return Ok(self.redirection()),
             // No client is ever evicted to make room for another.
             ("no-evict", [mode]) if matches!(keyword(mode).as_str(), "on" | "off") => {}
             ("id", []) => return Ok(count(self.client.id)),

@@ -80,6 +80,7 @@ fn clients(frontend: &Frontend) -> String {
         ("connected_clients", &clients.len()),
         ("maxclients", &frontend.host.status().max_clients),
         ("blocked_clients", &frontend.waiters.clients()),
+        ("tracking_clients", &clients.iter().filter(|client| client.details.lock().is_tracking).count()),
         ("pubsub_clients", &clients.iter().filter(|client| client.is_subscriber()).count()),
         ("total_blocking_keys", &frontend.waiters.count_keys(|_| true)),
         (
@@ -118,6 +119,7 @@ fn persistence(_: &Frontend) -> String {
 
 fn stats(frontend: &Frontend) -> String {
     let statistics = &frontend.statistics;
+    let (tracked_keys, tracked_prefixes) = frontend.tracking.table.lock().size();
     let rejected_before = statistics.rejected_before_reset.load(Ordering::Relaxed);
     let [channels, patterns, shard_channels] = Topic::ALL.map(|topic| frontend.subscriptions(topic, &[]).len());
     fields(&[
@@ -137,6 +139,8 @@ fn stats(frontend: &Frontend) -> String {
         ("pubsub_channels", &channels),
         ("pubsub_patterns", &patterns),
         ("pubsubshard_channels", &shard_channels),
+        ("tracking_total_keys", &tracked_keys),
+        ("tracking_total_prefixes", &tracked_prefixes),
         ("total_error_replies", &statistics.errors_since_reset().values().sum::<u64>()),
     ])
 }

@@ -123,6 +123,7 @@ impl Session {
         }
         self.require_flush()?;
         self.frontend.flush(database).await?;
+        self.frontend.tracking.table.lock().flush();
         Ok(Reply::OK)
     }
 

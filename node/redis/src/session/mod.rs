@@ -15,6 +15,7 @@ mod programs;
 mod pubsub;
 mod scripts;
 mod slow_log;
+mod tracking;
 mod transaction;
 
 use std::collections::VecDeque;
@@ -33,6 +34,7 @@ use self::blocking::Parked;
 use self::client::ReplyMode;
 use self::pipeline::{Batching, MAX_BATCH};
 use self::pubsub::Subscriptions;
+use self::tracking::Caching;
 use self::transaction::Transaction;
 use crate::clients::Client;
 use crate::error::{Error, Result, integer};
@@ -40,6 +42,7 @@ use crate::memory::footprint;
 use crate::output::Output;
 use crate::parser::Request;
 use crate::table::{Action, Call, Control, Listing, Local, Spec, Standalone};
+use crate::tracking::Inbox;
 use crate::{Denied, Frontend, Gate, Link, ReadObserver};
 
 /// The Redis version whose commands and replies the front end follows. Clients choose commands by it.
@@ -67,11 +70,12 @@ pub(crate) struct Session {
     random: ChaCha8Rng,
     transaction: Transaction,
     subscriptions: Subscriptions,
+    caching: Option<Caching>,
 }
 
 impl Session {
     pub(crate) fn new(frontend: Arc<Frontend>, link: Box<dyn Link>, gate: Option<Box<dyn Gate>>) -> Self {
-        let client = frontend.clients.add(link.address(), link.shutdown());
+        let client = frontend.clients.add(link.address(), link.shutdown(), Inbox::new(&frontend.pool));
         frontend.statistics.connections.add(1);
         Self {
             output: Output::new(&frontend.pool, Arc::clone(&frontend.statistics)),
@@ -89,6 +93,7 @@ impl Session {
             random: ChaCha8Rng::seed_from_u64(frontend.random()),
             transaction: Transaction::new(&frontend.pool),
             subscriptions: Subscriptions::new(&frontend.pool, &client),
+            caching: None,
             client,
             frontend,
         }
@@ -129,14 +134,17 @@ impl Session {
     pub(crate) async fn run_queue(&mut self) {
         if self.is_parked() {
             Box::pin(self.resume()).await;
+            self.reset_caching();
             self.deliver_messages().await;
         }
-        while (self.has_queue() || self.has_messages()) && self.can_run() {
+        while (self.has_queue() || self.has_messages() || self.has_invalidations()) && self.can_run() {
             self.link.set_busy(true);
             self.deliver_messages().await;
             let Some(next) = self.queue.pop_front() else { continue };
             self.apply_reply_mode();
             self.output.take_failures();
+            let is_client = next.as_ref().is_ok_and(|call| matches!(call.spec.action, Action::Local(Local::Client)));
+            let waiting = self.queue.len();
             match next {
                 Ok(call) => match self.admit(&call) {
                     Ok(()) => self.dispatch(call).await,
@@ -146,6 +154,10 @@ impl Session {
                     }
                 },
                 Err(error) => self.refuse(error),
+            }
+            // A command that is back in the queue runs again.
+            if !is_client && self.queue.len() <= waiting {
+                self.reset_caching();
             }
         }
         self.link.set_busy(self.has_queue() || self.is_subscribed() || self.is_parked());
@@ -247,7 +259,7 @@ impl Session {
     async fn local(&mut self, command: Local, call: &Call) -> Result<Reply> {
         let args = call.args();
         match command {
-            Local::Client => self.client_command(&args[0], &args[1..]),
+            Local::Client => self.client_command(&args[0], &args[1..]).await,
             Local::Cluster => self.cluster_command(&args[0], &args[1..]),
             Local::Command => introspection::command(args),
             Local::Config => self.config_command(&args[0], &args[1..]).await,

@@ -79,6 +79,7 @@ impl Session {
         let followers = self.queue.iter().take(self.batching.limit(class).saturating_sub(1)).take_while(joins).count();
         let mut batch: Vec<Call> = std::iter::once(first).chain(self.queue.drain(..followers).flatten()).collect();
         let length = if self.batching.by_shard > 0 { Box::pin(self.in_first_shard(&batch)).await } else { batch.len() };
+        self.track_reads(&batch[..length]).await;
         let observed = self.observed_key(class, &batch[..length]);
         if let (Some(observer), Some(key)) = (&mut self.observer, &observed) {
             observer.before_read(key);
@@ -209,7 +210,10 @@ impl Session {
             return ControlFlow::Break(0);
         };
         match self.frontend.execute_pipelined(program).await {
-            Ok(Some(replies)) => ControlFlow::Continue(replies),
+            Ok(Some(replies)) => {
+                self.note_own_changes(batch, &replies.changed);
+                ControlFlow::Continue(replies)
+            }
             declined => ControlFlow::Break(Box::pin(self.narrow(batch, declined.err())).await),
         }
     }

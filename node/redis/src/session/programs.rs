@@ -83,7 +83,7 @@ impl Session {
             (Some(cause), Unit::Transaction(_)) => {
                 Err(format!("EXECABORT Transaction discarded because of: {cause}").into())
             }
-            _ => self.frontend.accept(output).await,
+            _ => self.frontend.accept(output).await.inspect(|replies| self.note_own_changes(calls, &replies.changed)),
         }
     }
 
@@ -146,7 +146,7 @@ impl Session {
             database: self.database,
             atomic: matches!(unit, Unit::Transaction(_)),
             scale: self.frontend.scale,
-            events: self.frontend.events(),
+            events: self.frontend.events() | self.change_report_flag(calls),
             grants: self.gate.as_ref().filter(|_| calls.iter().any(is_dynamic)).map(|gate| gate.grants()),
             answers: Vec::new(),
             is_v3: self.frontend.storage.runs_v3_programs(),

@@ -50,10 +50,12 @@ impl Session {
     }
 
     pub(crate) fn poll_messages(&self, context: &Context<'_>) -> Poll<()> {
-        if self.is_subscribed() { self.subscriptions.mailbox.poll_ready(context) } else { Poll::Pending }
+        let has_message = self.is_subscribed() && self.subscriptions.mailbox.poll_ready(context).is_ready();
+        if has_message { Poll::Ready(()) } else { self.poll_invalidations(context) }
     }
 
     pub(super) async fn deliver_messages(&mut self) {
+        self.deliver_invalidations();
         while self.has_messages() && !self.output.is_full() && self.deliver_message().await.is_ok() {}
     }
 

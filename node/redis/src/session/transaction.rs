@@ -160,6 +160,8 @@ impl Session {
         }
         let writes = |call: &Call| matches!(call.spec.action, Action::Data(command) if !command.is_read_only());
         let kind = if transaction.calls.iter().any(writes) { "write" } else { "read" };
+        let is_tracked = self.tracks_reads() || self.tracks_prefixes();
+        self.track_reads(&transaction.calls).await;
         let executed = self.execute(&transaction.calls, Unit::Transaction(&transaction.watched)).await;
         self.log_if_slow("exec", &transaction.calls, started.elapsed());
         let mut replies = match executed {
@@ -181,6 +183,9 @@ impl Session {
             } else {
                 self.output.push_final(&replies.take()).await;
             }
+        }
+        if !is_tracked {
+            self.invalidate_untracked(&transaction.calls);
         }
         self.record(kind, transaction.calls.iter().map(|call| call.spec), started);
         Ok(None)

@@ -24,7 +24,7 @@ async fn connection_commands_keep_their_state_until_reset() {
     client.refused("HELLO 4", "-NOPROTO").await;
     client.refused("SELECT 16", "-ERR DB index is out of range").await;
     client.refused("MONITOR", "-ERR unknown command 'MONITOR'").await;
-    client.refused("CLIENT TRACKING ON", "-ERR unknown subcommand").await;
+    client.refused("CLIENT PAUSE 1", "-ERR unknown subcommand").await;
     assert!(client.call("INFO commandstats").await.contains("cmdstat_get:calls=2,"));
     assert_eq!((client.call("CLIENT KILL ID 2").await.as_str(), other.receive().await), (":1", None));
     client.send("QUIT; SET a 1").await;

@@ -11,8 +11,10 @@ use thermocline_structures::{Entry, Memory, Protocol, Records, Reply, reply_len}
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio_util::sync::CancellationToken;
 
+use super::journal::{self, Journal};
 use crate::{
-    Failure, Frontend, Gate, Host, HostStatus, KeyCount, Link, Message, Peers, Pending, Scan, Storage, Topic, Versions,
+    Changes, Failure, Frontend, Gate, Host, HostStatus, KeyCount, Link, Message, Peers, Pending, Scan, Storage, Topic,
+    Versions,
 };
 
 pub(super) const POOL_BYTES: usize = 4 << 20;
@@ -39,6 +41,14 @@ pub(super) struct State {
     pub(super) calls: u64,
     /// The records that scans have returned.
     pub(super) scanned: usize,
+    pub(super) journal: Arc<Mutex<Journal>>,
+}
+
+impl State {
+    fn apply(&mut self, changes: Vec<(Bytes, Option<Entry>)>) {
+        self.journal.lock().record(&changes);
+        self.records.apply(changes);
+    }
 }
 
 #[derive(Default)]
@@ -54,7 +64,7 @@ impl Fake {
                 let Ok(effects) = thermocline_structures::run(&code, self.now_ms(), &mut state.records);
                 state.writes += usize::from(!read_only);
                 effects.changes.iter().for_each(|(key, _)| *state.tokens.entry(key.clone()).or_default() += 1);
-                state.records.apply(effects.changes);
+                state.apply(effects.changes);
                 effects.reply
             })
         })
@@ -107,7 +117,7 @@ impl Storage for Fake {
                 .all(|(key, version)| state.records.entries.get(key).map(|entry| entry.version) == *version);
             if holds {
                 state.writes += 1;
-                state.records.apply(changes);
+                state.apply(changes);
             }
             holds
         })
@@ -140,7 +150,15 @@ impl Storage for Fake {
     }
 
     fn delete_range(&self, start: Bytes, end: Bytes) -> Pending<'_, ()> {
-        self.call(move |state| state.records.entries.retain(|key, _| !(&start..&end).contains(&key)))
+        self.call(move |state| {
+            state.records.entries.retain(|key, _| !(&start..&end).contains(&key));
+            state.apply(Vec::new());
+            state.journal.lock().record_range(start, end);
+        })
+    }
+
+    fn changes(&self) -> Changes {
+        journal::follow(Arc::clone(&self.0.lock().journal))
     }
 
     fn limits_watch_tokens(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use thermocline_changes::Watches;
 use thermocline_kv::{cold, delay};
 use thermocline_redis::Frontend;
 use thermocline_shard::waits;
@@ -18,11 +19,13 @@ impl Node {
         &mut self,
         listener: TcpListener,
         plane: &ShardPlane,
+        watches: Watches,
         limits: &mut ConnectionLimits,
     ) -> Option<Arc<Frontend>> {
         let listening =
             Listening { port: listener.local_addr().map_or(0, |address| address.port()), max_clients: limits.kv / 2 };
-        let frontend = redis::frontend(&self.facade, self.facade.cluster.clone()?, plane, listening, seed("redis"));
+        let frontend =
+            redis::frontend(&self.facade, self.facade.cluster.clone()?, plane, watches, listening, seed("redis"));
         limits.kv -= listening.max_clients;
         let acceptor = self.acceptor(redis::LISTENER, listening.max_clients, &self.accepting);
         let (served, security) = (Arc::clone(&frontend), self.security.clone());

@@ -107,8 +107,13 @@ impl Node {
         });
         let plane = shards.clone().map_or(Plane::Alone(plane), Plane::Shards);
         let store = shards.as_ref().map(|plane| Arc::clone(&plane.store));
-        let redis = listeners.redis.zip(shards.as_deref());
-        let redis = redis.and_then(|(listener, plane)| self.serve_redis(listener, plane, &mut limits));
+        let watches = facade.cluster.clone().zip(store.clone()).map(|(cluster, store)| {
+            let (metrics, memory_limit) = (&facade.metrics.resources.watch, facade.load.borrow().memory_limit_bytes);
+            Watches::new(Feed::new(cluster, store), metrics.clone(), memory_limit, self.accepting.clone())
+        });
+        let redis = listeners.redis.zip(shards.as_deref()).zip(watches.clone());
+        let redis =
+            redis.and_then(|((listener, plane), watches)| self.serve_redis(listener, plane, watches, &mut limits));
         let reads = shards.map(|plane| ReadsServer::new(ReadsService(plane)));
         let transfer = TransferService::new(plane.clone(), self.accepting.clone(), || seed("import"));
         let transfer = TransferServer::new(transfer).max_decoding_message_size(MAX_MESSAGE_BYTES);
@@ -191,11 +196,9 @@ impl Node {
                 Counted::new(records.max_decoding_message_size(MAX_MESSAGE_BYTES), facade.requests.clone(), ARRIVAL);
             routes = routes.add_service(Metered::new(records, Arc::clone(&facade.metrics)));
         }
-        if let Some(feed) = feed {
-            let upkeep = self.running.clone().run_until_cancelled_owned(feed.clone().maintain_retention());
+        if let Some((feed, watches)) = feed.zip(watches) {
+            let upkeep = self.running.clone().run_until_cancelled_owned(feed.maintain_retention());
             self.background.spawn(upkeep.map(drop));
-            let memory_limit = facade.load.borrow().memory_limit_bytes;
-            let watches = Watches::new(feed, metrics.watch.clone(), memory_limit, self.accepting.clone());
             routes = WatchService(watches).add_to(routes, &facade);
         }
         if self.security.is_some() {

@@ -1,5 +1,6 @@
-//! Connects the Redis front end to the node: `storage` to its records, `peers` and `service` to the other nodes' front ends.
+//! Connects the Redis front end to the node: `storage` and `changes` to its records, `peers` and `service` to the other nodes' front ends.
 
+mod changes;
 mod key_counts;
 mod peers;
 mod service;
@@ -8,6 +9,7 @@ mod storage;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thermocline_changes::Watches;
 use thermocline_cluster::Cluster;
 use thermocline_proto::v1::key_eviction::Policy;
 use thermocline_redis::{Frontend, Host, HostStatus, HostUsage, SlowLog};
@@ -36,12 +38,13 @@ pub(crate) fn frontend(
     facade: &Arc<Facade>,
     cluster: Arc<Cluster>,
     plane: &ShardPlane,
+    watches: Watches,
     listening: Listening,
     seed: u64,
 ) -> Arc<Frontend> {
     let memory_limit = facade.load.borrow().memory_limit_bytes;
     let buffers = memory::divide(memory_limit, true).requests.max(MIN_BUFFER_BYTES);
-    let storage = Arc::new(ClusterStorage { store: Arc::clone(&plane.store), chains: plane.chains.clone() });
+    let storage = Arc::new(ClusterStorage { store: Arc::clone(&plane.store), chains: plane.chains.clone(), watches });
     let peers = Arc::new(OtherNodes::new(Arc::clone(&cluster)));
     let host = Arc::new(ThisNode { facade: Arc::clone(facade), cluster, listening });
     let frontend = Frontend::new(storage, peers, host, buffers as usize, seed);
@@ -86,6 +89,11 @@ impl Host for ThisNode {
 
     fn slow_log(&self) -> Option<&dyn SlowLog> {
         Some(&*self.facade.metrics.slow_log)
+    }
+
+    /// The node's number is random. Ids stay below 2^53, which JavaScript holds exactly.
+    fn client_id_base(&self) -> u64 {
+        (self.cluster.book.me().0 % (1 << 20)) << 32
     }
 
     fn usage(&self) -> HostUsage {

@@ -6,11 +6,12 @@ use std::time::Duration;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use futures::TryFutureExt;
+use thermocline_changes::Watches;
 use thermocline_kv::{ErrorKind, Isolation, KvError, Store, delay};
 use thermocline_proto::replica::v1::{Program, WatchToken};
 use thermocline_proto::v1::{self, condition::Expected};
 use thermocline_proto::{FIRST_OWN_KEY, device_marker};
-use thermocline_redis::{Failure, Pending, ReadObserver, Scan, Storage, Versions};
+use thermocline_redis::{Changes, Failure, Pending, ReadObserver, Scan, Stamp, Storage, Versions};
 use thermocline_shard::program::{change_of, entry_of};
 use thermocline_shard::waits::{Stage, Wait};
 use thermocline_structures::{Entry, Kind, is_dynamic};
@@ -28,6 +29,7 @@ const BACKOFF: ExponentialBuilder =
 pub(super) struct ClusterStorage {
     pub(super) store: Arc<Store>,
     pub(super) chains: Chains,
+    pub(super) watches: Watches,
 }
 
 impl ClusterStorage {
@@ -83,6 +85,16 @@ impl Storage for ClusterStorage {
             let versions = retry_overload(|| self.store.versions(&keys)).await.map_err(failed_read)?;
             Ok(keys.into_iter().zip(versions).collect())
         })
+    }
+
+    fn stamps(&self, keys: Vec<Bytes>) -> Pending<'_, Vec<Option<Stamp>>> {
+        Box::pin(async move {
+            self.store.summarize(&keys, |record| Stamp::of(&entry_of(record))).await.map_err(failed_read)
+        })
+    }
+
+    fn changes(&self) -> Changes {
+        super::changes::open(&self.watches)
     }
 
     fn scan<'a>(

@@ -241,7 +241,8 @@ impl<'a> Transaction<'a> {
         result
     }
 
-    pub(crate) fn into_effects(self, replies: Bytes) -> Effects {
+    pub(crate) fn into_effects(mut self, replies: Bytes) -> Effects {
+        self.messages.extend(crate::events::change_reports(self.context.options.events, self.overlay.changes.keys()));
         let ready = self.ready.into_iter().filter(|key| self.overlay.changes.contains_key(key)).collect();
         let output = Output { replies, ready, messages: self.messages, block: self.block, ..Output::default() };
         Effects { reply: output.encode(), changes: self.overlay.changes.into_iter().collect(), steps: self.steps }

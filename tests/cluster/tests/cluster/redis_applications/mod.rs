@@ -4,6 +4,7 @@ mod blocking;
 mod keys;
 mod scripts;
 mod sizes;
+mod tracking;
 
 use anyhow::Result;
 use redis::{Connection, FromRedisValue, RedisResult, ToRedisArgs};
