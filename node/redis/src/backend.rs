@@ -11,7 +11,7 @@ use thermocline_structures::{Entry, Grant, Kind};
 use tokio_util::sync::CancellationToken;
 
 use crate::compat::CONCURRENT_READS;
-use crate::{Changes, Message, SlowLog, Stamp, Topic};
+use crate::{Changes, Inquiry, Member, Message, SlowLog, Stamp, Topic};
 
 /// A failed call of [`Storage`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -224,6 +224,12 @@ pub trait Peers: Send + Sync {
     fn key_estimates(&self) -> BoxFuture<'_, BTreeMap<u8, KeyCount>> {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
+
+    /// The results of each node's [`Frontend::describe`](crate::Frontend::describe). It fails if this node seems to be cut off.
+    #[doc(hidden)]
+    fn members(&self, _inquiry: Inquiry) -> Pending<'_, Vec<Member>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
 }
 
 /// The size of a database.
@@ -270,6 +276,18 @@ pub trait Host: Send + Sync {
     #[doc(hidden)]
     fn slow_log(&self) -> Option<&dyn SlowLog> {
         None
+    }
+
+    /// The master's name for Sentinel clients.
+    #[doc(hidden)]
+    fn cluster_name(&self) -> Option<&str> {
+        None
+    }
+
+    /// This node's listener. `None` if clients do not reach the nodes by their own addresses.
+    #[doc(hidden)]
+    fn member(&self) -> BoxFuture<'_, Option<Member>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Client ids count up from here. It should differ between nodes, so that an id from another node names no connection.
@@ -376,6 +394,12 @@ pub trait Link: Send + Sync {
     #[doc(hidden)]
     fn announced_address(&self) -> Option<(String, u16)> {
         None
+    }
+
+    /// As [`announced_address`](Self::announced_address), also while `CLUSTER` is disabled.
+    #[doc(hidden)]
+    fn own_address(&self) -> Option<(String, u16)> {
+        self.announced_address()
     }
 
     /// Starts the audit entry of a command.

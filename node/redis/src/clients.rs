@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::Handshake;
+use crate::table::{Action, Local, Spec, Standalone};
 use crate::tracking::Inbox;
 
 pub(crate) struct Client {
@@ -28,6 +31,8 @@ pub(crate) struct Details {
     pub(crate) library: String,
     pub(crate) library_version: String,
     pub(crate) last_command: Option<(&'static str, Instant)>,
+    /// Whether it has run a command that libraries do not send while they connect.
+    pub(crate) has_left_handshake: bool,
     pub(crate) database: u8,
     pub(crate) uses_resp3: bool,
     pub(crate) is_tracking: bool,
@@ -38,6 +43,24 @@ pub(crate) struct Details {
 }
 
 impl Client {
+    pub(crate) fn ip(&self) -> &str {
+        self.address.rsplit_once(':').map_or(&self.address, |(ip, _)| ip)
+    }
+
+    pub(crate) fn age(&self) -> Duration {
+        self.opened.elapsed()
+    }
+
+    pub(crate) fn note_command(&self, spec: &Spec, started: Instant) {
+        let mut details = self.details.lock();
+        details.last_command = Some((spec.name, started));
+        details.has_left_handshake |= !matches!(
+            spec.action,
+            Action::Standalone(Standalone::Auth | Standalone::Hello)
+                | Action::Local(Local::Client | Local::Cluster | Local::Info | Local::Routing | Local::Select)
+        );
+    }
+
     pub(crate) fn is_subscriber(&self) -> bool {
         self.details.lock().subscriptions != [0; 3]
     }
@@ -92,6 +115,15 @@ impl Clients {
 
     pub(crate) fn get(&self, id: u64) -> Option<Arc<Client>> {
         self.open.lock().get(&id).cloned()
+    }
+
+    pub(crate) fn has_handshake(&self, Handshake { ip, library, max_age }: &Handshake) -> bool {
+        // Ids ascend with time.
+        let open = self.open.lock();
+        open.values().rev().take_while(|client| client.age() <= *max_age).any(|client| {
+            let details = client.details.lock();
+            client.ip() == ip && details.library == *library && !details.has_left_handshake && !details.is_relayed
+        })
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Client>> {

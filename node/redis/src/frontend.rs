@@ -21,6 +21,7 @@ use crate::notifications::Notifications;
 use crate::registry::Registry;
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::topology::Roster;
 use crate::tracking::Tracking;
 use crate::waiters::Waiters;
 use crate::{Gate, Host, Link, Message, Peers, Statistics, Storage, Topic};
@@ -52,6 +53,7 @@ pub struct Frontend {
     pub(crate) libraries: LibraryCache,
     pub(crate) key_counts: KeyCounts,
     pub(crate) tracking: Tracking,
+    pub(crate) roster: Roster,
     /// The values from `CONFIG SET`, which only `CONFIG GET` reads.
     pub(crate) encoding_parameters: Mutex<BTreeMap<String, i64>>,
     /// The factor on the limits of a program.
@@ -92,6 +94,7 @@ impl Frontend {
             registry: Registry::default(),
             libraries: LibraryCache::default(),
             key_counts: KeyCounts::default(),
+            roster: Roster::default(),
             encoding_parameters: Mutex::default(),
             scale,
             started: Instant::now(),

@@ -161,6 +161,20 @@ impl Hub {
         direct + matching.map(|(pattern, to)| self.send(to, &[b"pmessage", pattern, channel, payload])).sum::<u64>()
     }
 
+    /// Delivers a message of `PUBLISH` to one client, if that has subscribed to it.
+    pub(crate) fn deliver_to(&self, client: u64, Message { channel, payload, .. }: &Message) {
+        let [channels, patterns, _] = &*self.names.lock();
+        let only = |all: &Subscribers| Some(Subscribers::from([(client, Arc::clone(all.get(&client)?))]));
+        if let Some(to) = channels.get(channel).and_then(only) {
+            self.send(&to, &[b"message", channel, payload]);
+        }
+        for (pattern, to) in patterns.iter().filter_map(|(pattern, all)| Some((pattern, only(all)?))) {
+            if glob_matches(pattern, channel) {
+                self.send(&to, &[b"pmessage", pattern, channel, payload]);
+            }
+        }
+    }
+
     /// A subscriber that has no room is disconnected, so that it notices the gap.
     fn send(&self, subscribers: &Subscribers, parts: &[&[u8]]) -> u64 {
         let bytes = parts.iter().map(|part| part.len() + ITEM_OVERHEAD).sum();

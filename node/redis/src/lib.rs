@@ -35,6 +35,9 @@ mod striped;
 mod table;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+mod topology;
+#[doc(hidden)]
 mod tracking;
 mod waiters;
 
@@ -57,5 +60,7 @@ pub use relay::{Checkpoint, Forwarded, Relayed};
 pub use slow_log::{SlowCommands, SlowLog};
 pub use statistics::{Counter, Statistics};
 pub use striped::Striped;
+#[doc(hidden)]
+pub use topology::{Handshake, Inquiry, Member};
 #[doc(hidden)]
 pub use tracking::{Change, ChangeBatch, Changes, Stamp};

@@ -6,6 +6,7 @@ mod blocking;
 mod client;
 mod cluster;
 mod config;
+mod discovery;
 mod functions;
 mod info;
 mod introspection;
@@ -14,6 +15,7 @@ mod pipeline;
 mod programs;
 mod pubsub;
 mod scripts;
+mod sentinel;
 mod slow_log;
 mod tracking;
 mod transaction;
@@ -34,6 +36,7 @@ use self::blocking::Parked;
 use self::client::ReplyMode;
 use self::pipeline::{Batching, MAX_BATCH};
 use self::pubsub::Subscriptions;
+use self::sentinel::Sentinel;
 use self::tracking::Caching;
 use self::transaction::Transaction;
 use crate::clients::Client;
@@ -71,6 +74,7 @@ pub(crate) struct Session {
     transaction: Transaction,
     subscriptions: Subscriptions,
     caching: Option<Caching>,
+    sentinel: Sentinel,
 }
 
 impl Session {
@@ -94,6 +98,7 @@ impl Session {
             transaction: Transaction::new(&frontend.pool),
             subscriptions: Subscriptions::new(&frontend.pool, &client),
             caching: None,
+            sentinel: Sentinel::default(),
             client,
             frontend,
         }
@@ -189,7 +194,7 @@ impl Session {
 
     async fn dispatch(&mut self, call: Call) {
         let (spec, started) = (call.spec, Instant::now());
-        self.client.details.lock().last_command = Some((spec.name, started));
+        self.client.note_command(spec, started);
         self.begin_command(spec.name, started);
         if self.awaits_v2(&call)
             && let Err(failure) = self.frontend.storage.require_v2_programs().await
@@ -260,7 +265,7 @@ impl Session {
         let args = call.args();
         match command {
             Local::Client => self.client_command(&args[0], &args[1..]).await,
-            Local::Cluster => self.cluster_command(&args[0], &args[1..]),
+            Local::Cluster => self.cluster_command(&args[0], &args[1..]).await,
             Local::Command => introspection::command(args),
             Local::Config => self.config_command(&args[0], &args[1..]).await,
             Local::Echo => Ok(Reply::Bulk(args[0].clone())),
@@ -277,6 +282,7 @@ impl Session {
                 self.set_database(database(&args[0])?);
                 Ok(Reply::OK)
             }
+            Local::Sentinel => self.sentinel_command(&args[0], &args[1..]).await,
             Local::SlowLog => self.slowlog_command(&args[0], &args[1..]),
             Local::SwapDb if database(&args[0])? == database(&args[1])? => Ok(Reply::OK),
             Local::SwapDb => Err(Error::fixed("ERR SWAPDB is not supported, because it would rewrite every key")),

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use thermocline_structures::{Protocol, Reply};
 
+use super::sentinel::is_sentinel_channel;
 use super::{Session, bulks, check_name, count, keyword, matching};
 use crate::clients::Client;
 use crate::error::{Error, Result};
@@ -75,6 +76,7 @@ impl Session {
             check_name(name)?;
             match topic {
                 Topic::Pattern => self.readable_prefix(name).map(drop)?,
+                Topic::Channel if is_sentinel_channel(name) => {}
                 Topic::Channel | Topic::ShardChannel => self.require(Permission::Read(name))?,
             }
         }
@@ -85,6 +87,7 @@ impl Session {
                 memory.grow(bytes)?;
                 self.frontend.hub.subscribe(topic, name.clone(), mailbox).inspect_err(|_| memory.shrink(bytes))?;
                 names[topic as usize].insert(name.clone());
+                self.report_failovers(topic, name);
             }
             self.confirm(topic, call, Reply::Bulk(name.clone()));
         }

@@ -17,6 +17,20 @@ async fn a_node_is_the_primary_of_all_slots_except_for_libraries_that_only_probe
 }
 
 #[tokio::test(start_paused = true)]
+async fn sentinel_answers_for_any_name_and_needs_no_permission() {
+    let grant = thermocline_structures::Grant { prefix: "app/".into(), writes: false };
+    let mut client = Client::behind(&start_v2().0, Some(Box::new(grant)));
+    let replies = client.call("SENTINEL get-master-addr-by-name jobs; SENTINEL SENTINELS jobs; SENTINEL SLAVES jobs");
+    assert_eq!(replies.await, "*2 127.0.0.2 6379; *0; *0");
+    let masters = client.call("SENTINEL MASTERS").await;
+    assert!(masters.starts_with("*2 *18 name mymaster ip 127.0.0.2 port 6379 "), "{masters}");
+    assert!(masters.contains("name jobs ip"), "{masters}");
+    client.refused("SENTINEL FAILOVER jobs", "-ERR unknown subcommand").await;
+    client.refused("SUBSCRIBE +other", "-NOPERM").await;
+    assert_eq!(client.call("SUBSCRIBE +switch-master").await, "*3 subscribe +switch-master :1");
+}
+
+#[tokio::test(start_paused = true)]
 async fn config_set_applies_all_of_its_parameters_or_none() {
     let (frontend, fake) = start_v2();
     let (mut client, get) = (Client::of(&frontend), "CONFIG GET notify* list-max-listpack-size");

@@ -16,22 +16,16 @@ pub(crate) struct Protocols {
     pub(crate) announcement: Announcement,
 }
 
-/// The host that the Redis command `CLUSTER` names as the primary.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Announcement {
-    /// The command fails.
-    Disabled,
-    Host(String),
-    /// It depends on the connection. `advertised` is the node's own DNS name.
-    Automatic {
-        advertised: Option<String>,
-    },
-}
-
-impl Default for Announcement {
-    fn default() -> Self {
-        Self::Automatic { advertised: None }
-    }
+/// How the Redis commands `CLUSTER` and `SENTINEL` name the cluster and the node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Announcement {
+    pub(crate) cluster: String,
+    /// Whether `CLUSTER` fails.
+    pub(crate) disables_cluster_mode: bool,
+    /// Without it, the host depends on the connection.
+    pub(crate) host: Option<String>,
+    /// The node's own DNS name.
+    pub(crate) advertised: Option<String>,
 }
 
 pub(super) fn check(problems: &mut Problems, file: &NodeFile) -> Protocols {
@@ -45,12 +39,11 @@ pub(super) fn check(problems: &mut Problems, file: &NodeFile) -> Protocols {
             "a DNS name or an IP address, without a port",
         );
     }
-    let announcement = match host {
-        _ if file.redis_cluster.enabled == Some(false) => Announcement::Disabled,
-        Some(host) => Announcement::Host(host.clone()),
-        None => Announcement::Automatic {
-            advertised: file.config.shards.as_ref().and_then(|shards| shards.advertise.clone()),
-        },
+    let announcement = Announcement {
+        cluster: file.config.cluster.clone(),
+        disables_cluster_mode: file.redis_cluster.enabled == Some(false),
+        host: host.clone(),
+        advertised: file.config.shards.as_ref().and_then(|shards| shards.advertise.clone()),
     };
     Protocols { batch_get_limit, announcement }
 }

@@ -1,5 +1,6 @@
 //! Starts the Redis listener.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use thermocline_changes::Watches;
@@ -22,14 +23,14 @@ impl Node {
         watches: Watches,
         limits: &mut ConnectionLimits,
     ) -> Option<Arc<Frontend>> {
-        let listening =
-            Listening { port: listener.local_addr().map_or(0, |address| address.port()), max_clients: limits.kv / 2 };
+        let (max_clients, announcement) = (limits.kv / 2, Arc::new(self.protocols.announcement.clone()));
+        let address = listener.local_addr().unwrap_or_else(|_| (Ipv4Addr::UNSPECIFIED, 0).into());
+        let listening = Listening { address, max_clients, announcement: Arc::clone(&announcement) };
         let frontend =
             redis::frontend(&self.facade, self.facade.cluster.clone()?, plane, watches, listening, seed("redis"));
-        limits.kv -= listening.max_clients;
-        let acceptor = self.acceptor(redis::LISTENER, listening.max_clients, &self.accepting);
+        limits.kv -= max_clients;
+        let acceptor = self.acceptor(redis::LISTENER, max_clients, &self.accepting);
         let (served, security) = (Arc::clone(&frontend), self.security.clone());
-        let announcement = Arc::new(self.protocols.announcement.clone());
         self.listen(acceptor, listener, move |connection| {
             let (frontend, announcement) = (Arc::clone(&served), Arc::clone(&announcement));
             let serving = connections::redis::serve(frontend, security.clone(), announcement, connection);

@@ -235,7 +235,7 @@ impl Node {
             let calls =
                 InterceptedService::new(calls.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES), only_ours.clone());
             let feed = InterceptedService::new(FeedServer::new(FeedService(changes.feed.clone())), only_ours.clone());
-            let redis = PeersService { frontend: redis, cluster: Arc::clone(cluster) };
+            let redis = PeersService { frontend: redis, cluster: Arc::clone(cluster), stop: self.accepting.clone() };
             let redis = RedisPeersServer::new(redis).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
             let redis = InterceptedService::new(redis, only_ours.clone());
             let fitness = FitnessReportsServer::new(FitnessService(Arc::clone(cluster)));

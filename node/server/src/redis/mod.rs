@@ -2,22 +2,27 @@
 
 mod changes;
 mod key_counts;
+mod members;
 mod peers;
 mod service;
 mod storage;
 
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use thermocline_changes::Watches;
 use thermocline_cluster::Cluster;
 use thermocline_proto::v1::key_eviction::Policy;
-use thermocline_redis::{Frontend, Host, HostStatus, HostUsage, SlowLog};
+use thermocline_redis::{Frontend, Host, HostStatus, HostUsage, Member, SlowLog};
 use thermocline_system::{ProcessTotals, Roots};
+use tokio::sync::OnceCell;
 
 use self::peers::OtherNodes;
 pub(crate) use self::service::PeersService;
 use self::storage::ClusterStorage;
+use crate::config::Announcement;
 use crate::facade::Facade;
 use crate::memory;
 use crate::service::kv::ShardPlane;
@@ -28,10 +33,10 @@ pub(crate) const LISTENER: &str = "redis";
 const MIN_BUFFER_BYTES: u64 = 32 << 20;
 
 /// The Redis listener of a node.
-#[derive(Clone, Copy)]
 pub(crate) struct Listening {
-    pub(crate) port: u16,
+    pub(crate) address: SocketAddr,
     pub(crate) max_clients: u64,
+    pub(crate) announcement: Arc<Announcement>,
 }
 
 pub(crate) fn frontend(
@@ -46,7 +51,8 @@ pub(crate) fn frontend(
     let buffers = memory::divide(memory_limit, true).requests.max(MIN_BUFFER_BYTES);
     let storage = Arc::new(ClusterStorage { store: Arc::clone(&plane.store), chains: plane.chains.clone(), watches });
     let peers = Arc::new(OtherNodes::new(Arc::clone(&cluster)));
-    let host = Arc::new(ThisNode { facade: Arc::clone(facade), cluster, listening });
+    let (started_ms, ip) = (cluster.clock.time().estimate_ms(), OnceCell::new());
+    let host = Arc::new(ThisNode { facade: Arc::clone(facade), cluster, listening, started_ms, ip });
     let frontend = Frontend::new(storage, peers, host, buffers as usize, seed);
     facade.metrics.resources.redis.watch(&frontend);
     frontend
@@ -56,6 +62,8 @@ struct ThisNode {
     facade: Arc<Facade>,
     cluster: Arc<Cluster>,
     listening: Listening,
+    started_ms: u64,
+    ip: OnceCell<IpAddr>,
 }
 
 impl Host for ThisNode {
@@ -68,7 +76,7 @@ impl Host for ThisNode {
         HostStatus {
             name: self.facade.node.clone(),
             version: crate::VERSION,
-            port: self.listening.port,
+            port: self.listening.address.port(),
             max_clients: self.listening.max_clients,
             memory_bytes: load.memory_bytes,
             memory_limit_bytes: load.memory_limit_bytes,
@@ -89,6 +97,21 @@ impl Host for ThisNode {
 
     fn slow_log(&self) -> Option<&dyn SlowLog> {
         Some(&*self.facade.metrics.slow_log)
+    }
+
+    fn cluster_name(&self) -> Option<&str> {
+        Some(&self.listening.announcement.cluster)
+    }
+
+    fn member(&self) -> BoxFuture<'_, Option<Member>> {
+        Box::pin(async {
+            let Listening { address, announcement, .. } = &self.listening;
+            let Announcement { host: None, advertised: name, .. } = &**announcement else { return None };
+            let lookup = || async move { members::own_ip(*address, name.as_deref()).await.ok_or(()) };
+            let ip = self.ip.get_or_try_init(lookup).await.ok()?.to_string();
+            let (name, port, started_ms) = (name.clone(), address.port(), self.started_ms);
+            Some(Member { ip, name, port, started_ms, has_handshake: false })
+        })
     }
 
     /// The node's number is random. Ids stay below 2^53, which JavaScript holds exactly.

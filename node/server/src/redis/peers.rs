@@ -6,19 +6,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::{BoxStream, FuturesUnordered};
 use parking_lot::Mutex;
 use thermocline_cluster::{Cluster, RedisPeer};
 use thermocline_proto::replica::v1 as wire;
-use thermocline_redis::{KeyCount, Message, Peers, Topic};
+use thermocline_redis::{Failure, Inquiry, KeyCount, Member, Message, Peers, Pending, Topic};
 use thermocline_shard::NodeId;
 use tokio::time::{Instant, timeout};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::key_counts::Reports;
+use super::members;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// A node that takes longer is left out of the topology.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// So is one that has answered no greeting for this long, without a call.
+const MAX_SILENCE: Duration = Duration::from_secs(6);
 /// A node that refuses calls is still called for this long, so that its subscribers miss nothing after a restart.
 const RESTART_TIME: Duration = Duration::from_secs(60);
 
@@ -120,6 +125,34 @@ impl Peers for OtherNodes {
                 }
             }
             reports.by_database()
+        })
+    }
+
+    fn members(&self, inquiry: Inquiry) -> Pending<'_, Vec<Member>> {
+        let Cluster { book, lines, trips, isolation, .. } = &*self.cluster;
+        let (request, trips) = (members::encode_inquiry(inquiry), trips.all());
+        let is_silent = |node| trips.iter().any(|(other, _, silence)| *other == node && *silence > MAX_SILENCE);
+        let nodes = book.nodes().into_iter().map(|entry| NodeId(entry.node));
+        let peers =
+            nodes.filter(|node| *node != book.me() && !is_silent(*node)).filter_map(|node| lines.redis(node).ok());
+        let calls = join_all(peers.map(|mut peer| {
+            let request = request.clone();
+            async move {
+                match timeout(DESCRIBE_TIMEOUT, peer.describe(request)).await.ok()? {
+                    Ok(response) => Some(response.into_inner().listener),
+                    // An older node is reachable, but has no part in the topology.
+                    Err(status) => (status.code() == Code::Unimplemented).then_some(None),
+                }
+            }
+        }));
+        Box::pin(async move {
+            let responses: Vec<_> = calls.await.into_iter().flatten().collect();
+            // It takes a node several seconds to find that it is isolated.
+            let is_alone = responses.is_empty() && book.meta_nodes().iter().any(|node| *node != book.me());
+            if is_alone || isolation.is_isolated() {
+                return Err(Failure::Unavailable("the node cannot reach the other nodes".to_owned()));
+            }
+            Ok(responses.into_iter().flatten().filter_map(members::decode).collect())
         })
     }
 }

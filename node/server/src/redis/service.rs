@@ -6,12 +6,17 @@ use thermocline_cluster::Cluster;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::replica::v1::redis_peers_server::RedisPeers;
 use thermocline_redis::{Frontend, Message, Topic};
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Result};
+
+use super::members;
 
 /// A node without a Redis listener has no subscribers and no cursors.
 pub(crate) struct PeersService {
     pub(crate) frontend: Option<Arc<Frontend>>,
     pub(crate) cluster: Arc<Cluster>,
+    /// Cancelled when the listener closes.
+    pub(crate) stop: CancellationToken,
 }
 
 #[tonic::async_trait]
@@ -49,5 +54,17 @@ impl RedisPeers for PeersService {
 
     async fn list_counts(&self, _: Request<wire::ListCountsRequest>) -> Result<Response<wire::ListCountsResponse>> {
         Ok(Response::new(wire::ListCountsResponse { shards: self.cluster.counts.all() }))
+    }
+
+    async fn describe(
+        &self,
+        request: Request<wire::DescribeListenerRequest>,
+    ) -> Result<Response<wire::DescribeListenerResponse>> {
+        let serves = !self.stop.is_cancelled() && !self.cluster.isolation.is_isolated();
+        let member = match self.frontend.as_ref().filter(|_| serves) {
+            Some(frontend) => frontend.describe(members::decode_inquiry(request.into_inner())).await,
+            None => None,
+        };
+        Ok(Response::new(wire::DescribeListenerResponse { listener: member.map(members::encode) }))
     }
 }

@@ -117,14 +117,17 @@ impl Link for Tracked {
     }
 
     fn announced_address(&self) -> Option<(String, u16)> {
+        self.own_address().filter(|_| !self.announcement.disables_cluster_mode)
+    }
+
+    fn own_address(&self) -> Option<(String, u16)> {
         let local = self.local_address?;
         let ip = local.ip().to_string();
         let host = match (&*self.announcement, &self.tls) {
-            (Announcement::Disabled, _) => return None,
-            (Announcement::Host(host), _) => host.clone(),
-            (Announcement::Automatic { .. }, None) => ip,
+            (Announcement { host: Some(host), .. }, _) => host.clone(),
+            (_, None) => ip,
             // The client checks the certificate against this host. Unlike the node's name, its own resolves wherever it runs.
-            (Announcement::Automatic { advertised }, Some(Tls { security, server_name })) => {
+            (Announcement { advertised, .. }, Some(Tls { security, server_name })) => {
                 security.certified_host([&ip].into_iter().chain(server_name).chain(advertised).map(String::as_str))
             }
         };

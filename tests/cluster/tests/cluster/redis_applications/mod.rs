@@ -1,7 +1,9 @@
 //! What queues, locks and caches need from the Redis port, across shards and nodes. `make test-redis` runs the real libraries.
 
 mod blocking;
+mod discovery;
 mod keys;
+mod monitoring;
 mod scripts;
 mod sizes;
 mod tracking;

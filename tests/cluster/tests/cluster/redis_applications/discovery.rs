@@ -1,0 +1,98 @@
+//! The replies by which clients find a primary.
+
+use std::net::TcpStream;
+
+use anyhow::{Context, Result, ensure};
+use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, until};
+
+use crate::redis_port::{Connection, plaintext};
+
+/// Connects to the nodes at once as a library does, and returns their replies to a command.
+fn handshake(cluster: &Cluster, nodes: &[&str], library: &str, command: &str) -> Result<Vec<String>> {
+    let connections = nodes.iter().map(|node| plaintext(cluster, node)).collect::<Result<Vec<_>>>()?;
+    let ask = &|mut connection: Connection<TcpStream>| -> Result<_> {
+        let reply = connection.pipeline(&format!("CLIENT SETINFO LIB-NAME {library}; {command}"))?.remove(1);
+        Ok((reply, connection))
+    };
+    let replies = std::thread::scope(|scope| {
+        let threads: Vec<_> = connections.into_iter().map(|connection| scope.spawn(move || ask(connection))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect::<Result<Vec<_>>>()
+    })?;
+    Ok(replies.into_iter().map(|(reply, _)| reply).collect())
+}
+
+/// The node on which these nodes agree as the master.
+fn until_master(cluster: &Cluster, nodes: &[&str]) -> Result<&'static str> {
+    until("the nodes agree on a master among them", || {
+        let ask = |node: &&str| plaintext(cluster, node)?.call("SENTINEL GET-MASTER-ADDR-BY-NAME jobs");
+        let replies = nodes.iter().map(ask).collect::<Result<Vec<_>>>()?;
+        let is_named = |node: &&str| replies.iter().all(|reply| address(cluster, node).is_ok_and(|own| own == *reply));
+        NODES.into_iter().filter(|node| nodes.contains(node)).find(is_named).with_context(|| format!("{replies:?}"))
+    })
+}
+
+fn address(cluster: &Cluster, node: &str) -> Result<String> {
+    Ok(cluster.redis(node)?.to_string().replace(':', " "))
+}
+
+#[test]
+fn clients_with_one_address_or_several_find_one_primary() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let primary = address(&cluster, until_master(&cluster, &NODES)?)?;
+    let masters = |nodes: &[&str]| -> Result<usize> {
+        let replies = handshake(&cluster, nodes, "GlidePy", "INFO REPLICATION")?;
+        Ok(replies.iter().filter(|reply| reply.contains("role:master")).count())
+    };
+    // On a busy host, connections that are opened together can arrive far apart.
+    until("several addresses have one primary", || {
+        for nodes in [&NODES[..], &NODES[..2], &NODES[1..]] {
+            ensure!(masters(nodes)? == 1, "{nodes:?}");
+        }
+        for library in ["GlidePy", "rueidis"] {
+            let slots = handshake(&cluster, &NODES, library, "CLUSTER SLOTS")?;
+            ensure!(slots.iter().all(|reply| *reply == slots[0]), "{slots:?}");
+            ensure!(slots[0].starts_with(&format!("0 16383 {primary} ")), "{slots:?}");
+            for node in NODES {
+                ensure!(slots[0].contains(&address(&cluster, node)?), "{slots:?}");
+            }
+        }
+        Ok(())
+    })?;
+    for node in NODES {
+        assert_eq!(masters(&[node])?, 1);
+        assert!(handshake(&cluster, &[node], "rueidis", "CLUSTER SLOTS")?[0].contains("cluster support disabled"));
+    }
+    let others = handshake(&cluster, &NODES, "redis-py", "INFO REPLICATION")?;
+    assert!(others.iter().all(|reply| reply.contains("role:master")), "{others:?}");
+    cluster.finish()
+}
+
+#[suite::slow]
+#[test]
+fn sentinel_clients_are_told_of_a_new_master_when_theirs_stops_responding() -> Result<()> {
+    let cluster = Cluster::start(Spec::default().paused().redis())?;
+    let old = until_master(&cluster, &NODES)?;
+    let survivors: Vec<_> = NODES.into_iter().filter(|node| *node != old).collect();
+    let mut sentinel = plaintext(&cluster, survivors[0])?;
+    let (masters, others) = (sentinel.call("SENTINEL MASTERS")?, sentinel.call("SENTINEL SENTINELS jobs")?);
+    assert!(masters.starts_with(&format!("name {CLUSTER} ip ")) && masters.contains("name jobs ip "), "{masters}");
+    assert_eq!(others.matches("flags sentinel").count(), 2, "{others}");
+    sentinel.check(&[("SUBSCRIBE +switch-master", "subscribe")])?;
+
+    cluster.pause(old)?;
+    let new = until_master(&cluster, &survivors)?;
+    let switch = format!("message +switch-master jobs {} {}", address(&cluster, old)?, address(&cluster, new)?);
+    while sentinel.receive()? != switch {}
+    until("the new master takes writes", || plaintext(&cluster, new)?.check(&[("SET a 1", "OK")]))?;
+    cluster.kill(old)?;
+    cluster.settled_shards()?;
+    assert_eq!(until_master(&cluster, &NODES)?, new);
+
+    let others = || NODES.into_iter().filter(|node| *node != new);
+    others().try_for_each(|node| cluster.pause(node))?;
+    until("a node that is cut off names no master", || {
+        plaintext(&cluster, new)?.check(&[("SENTINEL GET-MASTER-ADDR-BY-NAME jobs", "TRYAGAIN")])
+    })?;
+    others().try_for_each(|node| cluster.resume(node))?;
+    cluster.finish()
+}
