@@ -1,12 +1,14 @@
-// Checks go-redis against the server in REDIS_URL. The argument "cluster" selects cluster mode.
+// Checks go-redis against the server in REDIS_URL. An argument selects another mode or library.
 package main
 
 import (
 	"context"
+	"fmt"
 	"log"
 	"os"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -26,10 +28,27 @@ func equal[T any](actual, expected T) {
 }
 
 func main() {
-	if slices.Contains(os.Args, "cluster") {
-		clusterMode(context.Background())
-	} else {
-		standalone(context.Background())
+	checks := map[string]func(context.Context){
+		"":          standalone,
+		"cluster":   clusterMode,
+		"sentinel":  followSentinels,
+		"rueidis":   func(ctx context.Context) { caching(ctx, openRueidis) },
+		"valkey-go": func(ctx context.Context) { caching(ctx, openValkey) },
+	}
+	checks[strings.Join(os.Args[1:], " ")](context.Background())
+}
+
+func addresses() []string {
+	return strings.Fields(strings.ReplaceAll(os.Getenv("REDIS_URLS"), "redis://", ""))
+}
+
+// followSentinels is a worker of check_sentinel.py.
+func followSentinels(ctx context.Context) {
+	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "go", SentinelAddrs: addresses()})
+	for range time.Tick(200 * time.Millisecond) {
+		if client.Incr(ctx, "go").Err() == nil {
+			fmt.Println(client.Info(ctx, "server").Val())
+		}
 	}
 }
 

@@ -6,9 +6,13 @@ import os
 import signal
 import subprocess
 import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
-from support import wait_for
+from redis import Redis, RedisError
+
+from support import URLS, wait_for
 
 # The prefix of the stored keys of database 1; see docs/internals/redis-format.md.
 DATABASE_1 = bytes.fromhex("fffeffff9c544352e107b65d832ad901") + b"\x01k"
@@ -85,6 +89,36 @@ def kill_leader_of(key: bytes) -> None:
     pid = processes[name]["process"]
     os.kill(pid, signal.SIGKILL)
     wait_for(f"{name} to exit", lambda: nodes()[name]["process"] != pid)
+
+
+@contextmanager
+def without_node(name: str) -> Iterator[None]:
+    """Kills a node, and stops the supervisor from restarting it meanwhile."""
+    pid, supervisor = nodes()[name]["process"], thermoctl("local", "status")["supervisor"]
+    os.kill(supervisor, signal.SIGSTOP)
+    try:
+        os.kill(pid, signal.SIGKILL)
+        yield
+    finally:
+        os.kill(supervisor, signal.SIGCONT)
+    wait_for("a healthy cluster", is_healthy)
+
+
+def redis_primary(avoiding: str = "") -> str:
+    """The name of the node that Sentinel clients are sent to."""
+    names: list[str] = []
+
+    def is_found() -> bool:
+        for url in URLS:
+            with suppress(RedisError), Redis.from_url(url) as sentinel:
+                host, port = sentinel.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "demo")
+                with Redis(host.decode(), int(port)) as primary:
+                    names.append(primary.info("server")["thermocline_node"])
+                    return names[-1] != avoiding
+        return False
+
+    wait_for("a primary", is_found)
+    return names[-1]
 
 
 def transfer_leader_of(key: bytes) -> None:
