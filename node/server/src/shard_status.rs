@@ -1,5 +1,8 @@
 //! The status of the node's replicas, as the control plane and the metrics report it.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use thermocline_cluster::{Cluster, Copies, SplitKey};
 use thermocline_engine::Engine;
 use thermocline_maintenance::scrub;
@@ -72,7 +75,7 @@ fn status(resident: &Resident<Engine>, cluster: &Cluster, tiers: &[&str]) -> v1:
         reads_per_second: tenths(reads),
         writes_per_second: tenths(writes),
         spilled_reads_per_second: tenths(figures.spill_rate(resident.shard())),
-        split_keys: size.split_keys.into_iter().map(split_key).collect(),
+        split_keys: size.split_keys.into_iter().map(|key| split_key(key, &size.divided_loads)).collect(),
         frozen: view.jobs.frozen().is_some(),
         hot_keys: figures.hot_keys(resident.replica().id()),
         cold_keys: figures.cold_keys(resident.replica().id()),
@@ -104,9 +107,9 @@ fn zone_requests((zone, rate): (String, f64)) -> v1::ZoneRequests {
     v1::ZoneRequests { zone, per_second: tenths(rate) }
 }
 
-fn split_key(of: SplitKey) -> v1::SplitKey {
+fn split_key(of: SplitKey, divided_loads: &BTreeMap<Bytes, f64>) -> v1::SplitKey {
     let SplitKey { key, load_left, bytes_left } = of;
-    v1::SplitKey { key, load_left, bytes_left }
+    v1::SplitKey { divided_load: divided_loads.get(&key).copied(), key, load_left, bytes_left }
 }
 
 fn job(job: &Job, end: Option<&JobEnd>) -> v1::ShardJob {

@@ -78,6 +78,15 @@ pub fn listed(stored: &Bytes) -> Listed {
     }
 }
 
+/// Where the name starts in a stored key. `None` if the key does not contain one.
+pub(crate) fn name_offset(stored: &[u8]) -> Option<usize> {
+    match stored.strip_prefix(PREFIX) {
+        None => Some(0),
+        Some([..DATABASES, LITERAL, name @ ..]) => Some(stored.len() - name.len()),
+        Some(_) => None,
+    }
+}
+
 /// Ascending half-open ranges that hold the database's names with this prefix, and all of its hashed keys.
 pub fn ranges(database: u8, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
     let mut ranges = vec![span(&prefixed(database, HASHED, &[]))];

@@ -27,6 +27,8 @@ pub mod keys;
 mod layout;
 mod limits;
 mod mix;
+#[doc(hidden)]
+pub mod namespaces;
 mod number;
 mod options;
 mod output;

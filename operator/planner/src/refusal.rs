@@ -123,7 +123,7 @@ refusals! {
         "the {figure} of {node} would deviate by {percent:.0} % from the mean, more than any node does now";
     /// No key would divide the shard well.
     NoSplitKey { /** The shard. */ shard: ShardId }
-        "{shard} should be split, but no key is known that leaves at least a quarter on each side";
+        "{shard} should be split, but no key is known that leaves at least a quarter on each side and keeps the keys of busy scripts together";
     /// Neighbours that could be merged are not on the same nodes.
     MembersDiffer { /** The left one. */ left: ShardId, /** The right one. */ right: ShardId }
         "{left} and {right} are small and idle, but their replicas are not on the same nodes in the same roles";

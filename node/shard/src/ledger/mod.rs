@@ -4,6 +4,7 @@
 //! updates it after each store write, so a lock that is gone from it has its changes in the store.
 
 mod committed;
+mod script_ranges;
 mod state;
 mod watches;
 
@@ -18,6 +19,7 @@ use thermocline_engine::KeyRange;
 use thermocline_proto::replica::v1 as wire;
 use tokio::sync::Notify;
 
+use self::script_ranges::ScriptRanges;
 pub(crate) use self::state::{LedgerState, is_ledger_record};
 use self::watches::Watches;
 use crate::operation::{Kind, Outcome};
@@ -55,6 +57,7 @@ pub struct Ledger {
     /// Incremented under the write lock of `published`.
     lock_changes: AtomicU64,
     watches: Mutex<Watches>,
+    script_ranges: Mutex<ScriptRanges>,
     outcomes: Mutex<VecDeque<(u64, Vec<Outcome>)>>,
 }
 
@@ -82,6 +85,17 @@ impl Ledger {
     /// The number of committed transactions whose locks may not all be released.
     pub fn decisions(&self) -> usize {
         self.published.read().0.decisions().count()
+    }
+
+    /// The ranges of the keys that scripts have used together since the last call, each with its number of programs.
+    #[doc(hidden)]
+    pub fn take_script_ranges(&self) -> Vec<(KeyRange, u64)> {
+        std::mem::take(&mut self.script_ranges.lock().0)
+    }
+
+    /// Notes the declared and the undeclared keys of a script that this replica has evaluated.
+    pub(crate) fn note_script(&self, keys: &[Bytes]) {
+        self.script_ranges.lock().note(keys);
     }
 
     pub(crate) fn unfinished(&self) -> BTreeMap<TransactionKey, Unfinished> {

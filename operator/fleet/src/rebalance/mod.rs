@@ -15,6 +15,7 @@ mod impairment;
 mod level;
 mod news;
 mod policies;
+mod split_keys;
 mod state;
 mod surges;
 #[cfg(test)]
@@ -35,6 +36,7 @@ pub use imbalance::{Balance, disk_imbalance};
 pub use level::LevelDisks;
 pub use news::RefusalNews;
 pub use policies::{policies, policy};
+pub(crate) use split_keys::divided_loads;
 pub(crate) use state::without_outdated;
 pub use state::{
     Heard, Known, Moves, all_shards, fleet_parts, involved, is_absorbed, is_counted_on, is_empty, is_lost, led, named,

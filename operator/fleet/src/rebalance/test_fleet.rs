@@ -87,8 +87,8 @@ pub fn named(nodes: Vec<Heard>) -> Known {
 pub fn held(mebibytes: u64) -> v1::ShardStatus {
     let bytes = vec![v1::TierBytes { tier: "hot".to_owned(), bytes: mebibytes << 20 }];
     let split_keys = vec![
-        v1::SplitKey { key: vec![1, 7].into(), load_left: 0.5, bytes_left: 0.1 },
-        v1::SplitKey { key: vec![1, 9].into(), load_left: 0.1, bytes_left: 0.5 },
+        v1::SplitKey { key: vec![1, 7].into(), load_left: 0.5, bytes_left: 0.1, divided_load: None },
+        v1::SplitKey { key: vec![1, 9].into(), load_left: 0.1, bytes_left: 0.5, divided_load: None },
     ];
     let members = [(10, 1, false), (11, 2, false), (12, 3, true)];
     v1::ShardStatus { bytes, split_keys, ..shard(1, 10, true, &members) }

@@ -24,4 +24,6 @@ pub struct Trends {
     pub write_bursts: BTreeSet<NodeId>,
     /// Shards whose leader keeps spilling reads to other replicas.
     pub surges: BTreeSet<ShardId>,
+    /// Split keys that separate keys which belong together, with the share of the shard's requests that need both sides.
+    pub divided_loads: BTreeMap<(ShardId, Vec<u8>), f64>,
 }

@@ -139,6 +139,41 @@ fn the_only_shard_of_a_growing_cluster_splits_early() {
     assert_policy_stops(parts, growing(1e6), Reason::Rebalance);
 }
 
+/// The position of the key at which a shard splits, among keys with their share to the left and the load that they divide.
+fn chosen_key(mut parts: FleetParts, mut trends: Trends, keys: &[(f64, Option<f64>)]) -> Option<u8> {
+    let shard = &mut parts.shards[0];
+    for (position, (left, divided_load)) in (0..).zip(keys) {
+        let key = [shard.start.as_slice(), &[1, position]].concat();
+        trends.divided_loads.extend(divided_load.map(|load| ((shard.id, key.clone()), load)));
+        shard.split_keys.push(SplitKey { key, load_left: *left, bytes_left: *left });
+    }
+    by_default(parts, trends).into_iter().find_map(|proposal| match proposal.change {
+        Change::SplitShard { at, .. } => at.last().copied(),
+        _ => None,
+    })
+}
+
+#[test]
+fn a_large_shard_divides_the_keys_of_scripts_only_if_it_has_little_else() {
+    let chosen = |keys: &[_]| chosen_key(lopsided(1, 9 * GIB), Trends::default(), keys);
+    assert_eq!(chosen(&[(0.1, None), (0.5, Some(0.0)), (0.7, None)]), Some(2));
+    assert_eq!(chosen(&[(0.1, None), (0.5, Some(1.0)), (0.99, None)]), Some(0));
+    assert_eq!(chosen(&[(0.01, None), (0.5, Some(1.0)), (0.99, None)]), Some(1));
+}
+
+#[test]
+fn a_busy_or_growing_shard_divides_only_the_keys_of_rare_scripts() {
+    let mut busy = lopsided(1, GIB);
+    busy.shards[0].load =
+        ShardLoad { writes: 5000.0, cpu: 0.5, busy_since: Some(crate::Moment(0)), ..ShardLoad::default() };
+    for (parts, trends) in [(busy, Trends::default()), (lopsided(1, 65 << 20), growing(1e6))] {
+        let chosen = |keys: &[_]| chosen_key(parts.clone(), trends.clone(), keys);
+        assert_eq!(chosen(&[(0.3, None), (0.5, Some(0.01))]), Some(0));
+        assert_eq!(chosen(&[(0.1, None), (0.5, Some(0.01))]), Some(1));
+        assert_eq!(chosen(&[(0.1, None), (0.5, Some(0.9))]), None);
+    }
+}
+
 #[test]
 fn an_impaired_node_loses_its_leaderships_to_healthy_followers_only() {
     let transfer = Change::TransferLeader { shard: ShardId(1), from: NodeId(1), to: NodeId(2) };

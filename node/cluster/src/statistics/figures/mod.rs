@@ -3,6 +3,7 @@
 //! restart.
 
 mod compat;
+mod key_groups;
 mod rate;
 mod usage;
 mod zones;
@@ -22,6 +23,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use self::compat::Named;
+use self::key_groups::align;
 use self::usage::Usage;
 use crate::replication::NodeHost;
 
@@ -48,6 +50,9 @@ pub struct ShardSize {
     pub size: RangeSize,
     /// Keys that would part it usefully.
     pub split_keys: Vec<SplitKey>,
+    /// Those of them that divide keys which belong together, with the share of the requests that need both sides.
+    #[doc(hidden)]
+    pub divided_loads: BTreeMap<Bytes, f64>,
 }
 
 /// A key that a shard could be split at.
@@ -190,7 +195,7 @@ impl Figures {
         let bytes = size.bytes();
         let before = self.sized.lock().get(&replica).filter(|sized| sized.range == range).cloned();
         let (mut middle, mut searched_at) = before.map(|sized| (sized.middle, sized.searched_at)).unwrap_or_default();
-        let mut split_keys = Vec::new();
+        let (mut split_keys, mut divided_loads) = (Vec::new(), BTreeMap::new());
         if resident.replica().group().leads() {
             let share_before = |key: &[u8]| {
                 let left = engine.range_size(&range.until_key(key))?.bytes();
@@ -207,21 +212,22 @@ impl Figures {
                 middle = match engine.middle_key(&range) {
                     // A shard with a lost range still has a size.
                     Err(EngineError::Corrupt { .. }) => middle,
-                    found => found?.map(|key| (key, bytes)),
+                    found => found?.map(|key| align(key, &range, share_before)).transpose()?.map(|key| (key, bytes)),
                 };
             }
             let usage = self.usage(resident.shard());
-            let halves_bytes = middle.as_ref().map(|(key, _)| key.clone());
-            for key in halves_bytes.into_iter().chain(usage.middle(&range)) {
-                let key = key.slice_ref(thermocline_structures::split_point(&key));
-                if key <= range.start() {
-                    continue;
-                }
-                let bytes_left = share_before(&key)?;
-                split_keys.push(SplitKey { load_left: usage.share_before(&key, &range), bytes_left, key });
+            let load_before = |key: &[u8]| usage.share_before(key, &range);
+            let halves_load =
+                usage.middle(&range).map(|key| align(key, &range, |key| Ok::<_, EngineError>(load_before(key))));
+            let middles = middle.as_ref().map(|(key, _)| key.clone()).into_iter().chain(halves_load.transpose()?);
+            let mut groups = usage.key_groups.lock();
+            groups.update(resident.ledger().take_script_ranges(), usage.requests());
+            for key in BTreeSet::from_iter(middles.flat_map(|key| groups.candidates(&key, &range))) {
+                divided_loads.extend(groups.divided_load(&key).map(|load| (key.clone(), load)));
+                split_keys.push(SplitKey { load_left: load_before(&key), bytes_left: share_before(&key)?, key });
             }
         }
-        let found = ShardSize { size, split_keys };
+        let found = ShardSize { size, split_keys, divided_loads };
         self.sized.lock().insert(replica, Sized { range, found, middle, searched_at });
         Ok(())
     }

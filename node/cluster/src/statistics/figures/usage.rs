@@ -7,6 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use thermocline_engine::KeyRange;
 
+use super::key_groups::KeyGroups;
 use super::rate::Rate;
 use super::zones::Zones;
 
@@ -29,6 +30,7 @@ pub(super) struct Usage {
     rates: Mutex<(Rate, Rate)>,
     spilled_reads: AtomicU64,
     spill_rate: Mutex<Rate>,
+    pub(super) key_groups: Mutex<KeyGroups>,
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +64,11 @@ impl Usage {
         writes.advance(self.writes.load(Ordering::Relaxed), since);
         self.spill_rate.lock().advance(self.spilled_reads.load(Ordering::Relaxed), since);
         self.zones.advance(since);
+    }
+
+    /// The reads and writes so far.
+    pub(super) fn requests(&self) -> u64 {
+        self.reads.load(Ordering::Relaxed) + self.writes.load(Ordering::Relaxed)
     }
 
     pub(super) fn count_spilled_read(&self) {

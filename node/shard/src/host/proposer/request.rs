@@ -5,7 +5,7 @@ use prost::Message;
 use thermocline_engine::KeyRange;
 use thermocline_proto::LONGEST_WRITE;
 use thermocline_proto::replica::v1::PrepareMode;
-use thermocline_structures::{head_of, split_point};
+use thermocline_structures::{head_of, is_dynamic, split_point};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -99,6 +99,14 @@ impl Request {
     /// The keys that its evaluation used beyond its claim.
     pub(super) fn undeclared(&self) -> &[Bytes] {
         self.evaluated.as_ref().map_or(&[], |evaluated| &evaluated.undeclared)
+    }
+
+    /// The keys of its program, if that is dynamic.
+    pub(super) fn script_keys(&self) -> Option<&[Bytes]> {
+        match &self.operation.kind {
+            Some(Kind::Program(program)) if is_dynamic(&program.code) => Some(&program.keys),
+            _ => None,
+        }
     }
 
     /// Adds the undeclared keys to its program and its claim.

@@ -266,6 +266,7 @@ impl<'a, R: Replica> Scheduler<'a, R> {
                 group.iter_mut().zip(evaluated).for_each(|(request, evaluated)| request.evaluated = Some(evaluated));
                 self.return_cross_shard(&mut group);
                 self.latch_undeclared(&mut group, writes);
+                group.iter().filter_map(Request::script_keys).for_each(|keys| self.entries.ledger.note_script(keys));
                 if !group.is_empty() {
                     self.outbox.push(Proposal::new(group, memory));
                 }

@@ -75,6 +75,7 @@ impl History {
             growth: self.growth.rates(),
             write_bursts: self.write_bursts.observe(used, now),
             surges: self.surges.observe(&scene.known, now),
+            divided_loads: rebalance::divided_loads(&scene.known),
         };
         scene
     }
