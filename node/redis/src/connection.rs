@@ -1,13 +1,15 @@
 //! The I/O of one connection.
 //!
-//! Commands stop running while the output is full. Reading goes on meanwhile, because many clients write a whole pipeline before
-//! they read any reply.
+//! Commands stop running while the output is full. Many clients write a whole pipeline before they read any reply, which `stall`
+//! provides for.
 //!
 //! The end of the input may be a half-close, so the commands before it still run. If one of them is delayed, it is dropped with all
 //! later ones: its client may have timed out, and have written the same keys through another connection since.
 //!
 //! A half-close follows the last command at once, and a timeout after a silence. Reads are dropped in the second case, which frees
 //! the connection and tells their tier's queue that it is overloaded.
+
+mod stall;
 
 use std::future::poll_fn;
 use std::io;
@@ -24,6 +26,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
+use self::stall::Remedy;
 use crate::Storage;
 use crate::error::Result;
 use crate::input::{Input, LARGE_READ_BYTES, ReadLimit};
@@ -109,7 +112,7 @@ impl Connection {
 
     async fn exchange(&mut self) -> io::Result<()> {
         let mut closed = pin!(self.session.client.closed.clone().cancelled_owned());
-        let mut revocation = Revocation::default();
+        let (mut revocation, mut stalled) = (Revocation::default(), Duration::ZERO);
         loop {
             self.work().await;
             if self.input.has_ended {
@@ -128,14 +131,29 @@ impl Connection {
             }
             let can_stall = is_sending || (self.parser.held_bytes() > 0 && !self.session.is_parked());
             revocation.follow(self.session.revoked());
+            let check_after = self.stall_check_interval();
             tokio::select! {
                 biased;
-                progress = poll_fn(|context| self.poll_progress(context)) => progress?,
+                progress = poll_fn(|context| self.poll_progress(context)) => {
+                    progress?;
+                    stalled = Duration::ZERO;
+                }
                 () = &mut closed => return Ok(()),
                 () = poll_fn(|context| revocation.poll(context)) => {}
-                () = async { sleep(STALL_TIMEOUT).await }, if can_stall => {
-                    self.session.frontend.statistics.slow_clients.add(1);
-                    return Err(io::ErrorKind::TimedOut.into());
+                () = async { sleep(check_after).await }, if can_stall => {
+                    stalled += check_after;
+                    match self.remedy(stalled) {
+                        Remedy::Wait => {}
+                        Remedy::RunOn => self.session.output.grant_credit(usize::MAX),
+                        Remedy::Refuse => {
+                            let closed = self.session.client.closed.clone();
+                            return closed.run_until_cancelled(Box::pin(self.refuse_rest())).await.unwrap_or(Ok(()));
+                        }
+                        Remedy::Disconnect => {
+                            self.session.frontend.statistics.slow_clients.add(1);
+                            return Err(io::ErrorKind::TimedOut.into());
+                        }
+                    }
                 }
             }
             tokio::task::consume_budget().await;
@@ -234,7 +252,9 @@ impl Connection {
                 }
             }
         }
-        self.input.buffer.advance(available - rest.len());
+        let parsed = available - rest.len();
+        self.input.buffer.advance(parsed);
+        self.session.output.grant_credit(parsed);
     }
 
     /// Ready once bytes have moved in either direction, or there is work to do.

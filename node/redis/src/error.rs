@@ -39,6 +39,9 @@ impl Error {
     pub(crate) const ABANDONED: Self = Self::fixed(
         "ERR the input ended while a shard was unavailable or slow; the outcome of the running commands is unknown, and later ones were dropped",
     );
+    pub(crate) const PIPELINE_TOO_LONG: Self = Self::fixed(
+        "ERR the pipeline and its unread replies exceed the node's client buffers; the command did not run",
+    );
     pub(crate) const SCRIPTS_TOO_LARGE: Self =
         Self::fixed("ERR the commands, their scripts and the keys that those list exceed the limit of 32 MiB");
 

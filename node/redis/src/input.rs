@@ -25,6 +25,8 @@ pub(crate) struct ReadLimit {
 pub(crate) struct Input {
     pub(crate) buffer: BytesMut,
     pub(crate) has_ended: bool,
+    /// The latest read found no room.
+    pub(crate) is_full: bool,
     expects_more: bool,
     memory: Reservation,
     pool: Arc<Pool>,
@@ -34,7 +36,15 @@ pub(crate) struct Input {
 impl Input {
     pub(crate) fn new(pool: Arc<Pool>, statistics: Arc<Statistics>) -> Self {
         let memory = pool.reservation(ALLOWANCE);
-        Self { buffer: BytesMut::new(), has_ended: false, expects_more: false, memory, pool, statistics }
+        Self {
+            buffer: BytesMut::new(),
+            has_ended: false,
+            is_full: false,
+            expects_more: false,
+            memory,
+            pool,
+            statistics,
+        }
     }
 
     pub(crate) fn poll_read(
@@ -85,7 +95,9 @@ impl Input {
         limit: ReadLimit,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        let Some(size) = self.reserve(limit) else { return Poll::Pending };
+        let size = self.reserve(limit);
+        self.is_full = size.is_none() && !self.has_ended;
+        let Some(size) = size else { return Poll::Pending };
         let polled = pin!(stream.read_buf(&mut (&mut self.buffer).limit(size))).poll(context)?;
         self.expects_more = polled == Poll::Ready(size);
         self.release();
@@ -97,7 +109,8 @@ impl Input {
 
     /// Makes room for the next read and returns its size. `None`: the client must read its replies first.
     fn reserve(&mut self, limit: ReadLimit) -> Option<usize> {
-        if self.has_ended {
+        // Backlogs leave room for replies, without which none of them could shrink.
+        if self.has_ended || (self.buffer.len() >= LARGE_READ_BYTES && self.pool.used() >= self.pool.limit / 8 * 7) {
             return None;
         }
         // The input of connections that wait for admission must not fill the pool.

@@ -18,8 +18,11 @@ pub(crate) struct Output {
     pub(crate) is_muted: bool,
     buffer: Vec<u8>,
     sent: usize,
+    /// How far the buffer may outgrow its allowance, until it has been sent. `None`: it may not.
+    credit: Option<usize>,
     tally: Tally,
     memory: Reservation,
+    pool: Arc<Pool>,
     statistics: Arc<Statistics>,
 }
 
@@ -39,15 +42,31 @@ impl Output {
             is_muted: false,
             buffer: Vec::new(),
             sent: 0,
+            credit: Some(0),
             tally: Tally::default(),
             memory,
+            pool: Arc::clone(pool),
             statistics,
         }
     }
 
     /// Whether further commands must wait until the client has read its replies.
-    pub(crate) const fn is_full(&self) -> bool {
-        self.buffer.len() >= ALLOWANCE
+    pub(crate) fn is_full(&self) -> bool {
+        let Some(excess) = self.buffer.len().checked_sub(ALLOWANCE) else { return false };
+        // The rest of the pool is left to the replies of other clients.
+        self.credit.is_none_or(|credit| excess >= credit) || self.pool.used() >= self.pool.limit / 16 * 15
+    }
+
+    /// Lets the replies that the client has left unread grow by this much, within half of the pool.
+    pub(crate) fn grant_credit(&mut self, bytes: usize) {
+        if !self.buffer.is_empty() {
+            self.credit = self.credit.map(|credit| credit.saturating_add(bytes).min(self.pool.limit / 2));
+        }
+    }
+
+    /// Ends the credit until the client has read its replies. Returns whether the buffer was using it, and so is full now.
+    pub(crate) fn revoke_credit(&mut self) -> bool {
+        self.credit.take().is_some_and(|credit| credit > 0) && self.is_full()
     }
 
     /// Makes room for a reply of this size, if the pool has it.
@@ -155,7 +174,7 @@ impl Output {
         self.statistics.sent_bytes.add(bytes);
         self.sent += bytes;
         if self.sent == self.buffer.len() {
-            self.sent = 0;
+            (self.sent, self.credit) = (0, Some(0));
             self.buffer.clear();
             self.buffer.shrink_to(2 * ALLOWANCE);
             self.memory.try_resize(0);

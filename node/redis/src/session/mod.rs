@@ -178,6 +178,11 @@ impl Session {
         self.has_quit = true;
     }
 
+    /// Drops the commands that have not run, and returns their number.
+    pub(crate) fn drop_queue(&mut self) -> usize {
+        std::mem::take(&mut self.queue).len()
+    }
+
     fn can_run(&self) -> bool {
         !self.output.is_full() && !self.has_quit && !self.is_over() && !self.is_parked()
     }

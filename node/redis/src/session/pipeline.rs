@@ -153,6 +153,10 @@ impl Session {
     /// Waits without holding the reply, so that waiting connections use no memory. The read then runs again.
     async fn wait_for_room(&mut self, bytes: usize) -> usize {
         self.batching.reply_bytes = None;
+        // The memory that it lacks may be that of its unread replies.
+        if self.output.revoke_credit() {
+            return 0;
+        }
         match self.output.reserve(bytes).await {
             Ok(()) => 0,
             Err(error) => self.fail(1, error),

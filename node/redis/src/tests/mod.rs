@@ -9,6 +9,7 @@ mod journal;
 mod limits;
 mod notifications;
 mod pair;
+mod pipelines;
 mod reference;
 mod scripts;
 mod server;
