@@ -158,6 +158,10 @@ impl<R: Records> Records for Erased<'_, R> {
         self.records.scan(start, end, reverse, limit).map_err(|error| self.fail(error))
     }
 
+    fn prefetch(&mut self, keys: &mut dyn Iterator<Item = Bytes>) -> error::Result<()> {
+        self.records.prefetch(keys).map_err(|error| self.fail(error))
+    }
+
     fn owns(&self, key: &[u8]) -> bool {
         self.records.owns(key)
     }

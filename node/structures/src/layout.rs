@@ -158,6 +158,11 @@ pub fn is_orphan(element_key: &[u8], head: Option<&Entry>) -> bool {
     Header::decode(&mut head.value.as_ref()).is_some_and(|header| header.generation != generation)
 }
 
+/// Whether the value of a head names element records.
+pub fn has_elements(mut head: &[u8]) -> bool {
+    Header::decode(&mut head).is_some_and(|header| header.generation.is_some())
+}
+
 /// A key at or before `key` at which a split separates no head from its elements. It can be empty.
 pub fn split_point(key: &[u8]) -> &[u8] {
     let gap = key.windows(GAP.len()).position(|window| window == GAP);

@@ -32,6 +32,7 @@ pub mod namespaces;
 mod number;
 mod options;
 mod output;
+mod partition;
 #[doc(hidden)]
 pub mod portable;
 mod program;
@@ -47,6 +48,8 @@ mod tests;
 mod transaction;
 mod wire;
 
+#[doc(hidden)]
+pub use collection::Buckets;
 pub use command::{Command, commands, lookup};
 #[doc(hidden)]
 pub use deadlines::{DeadlineRules, sets_expiry};
@@ -55,6 +58,8 @@ pub use error::exceeds_budget;
 pub use error::wrong_type;
 pub use execute::run;
 pub use glob::{glob_matches, glob_prefix};
+#[doc(hidden)]
+pub use layout::has_elements;
 pub use layout::{
     check_key, elements_end, elements_start, generation_prefix, head_of, is_orphan, split_point, type_name,
 };
@@ -63,6 +68,8 @@ pub use number::parse_integer;
 pub use options::{Answer, Grant, Options};
 #[doc(hidden)]
 pub use output::{Block, Output, Publication};
+#[doc(hidden)]
+pub use partition::Partition;
 pub use program::{Program, only_deletes};
 #[doc(hidden)]
 pub use program::{is_dynamic, needs_values, with_failed_watch};

@@ -17,6 +17,8 @@ pub(crate) const BYTES_PER_STEP: usize = 128;
 pub(crate) const COPY_DISCOUNT: usize = 32;
 /// A collection with more elements than this moves them to element records.
 pub(crate) const MAX_INLINE_ELEMENTS: usize = 128;
+/// The same for a hash in version 3. Around this length, finding many fields in a head costs as much as reading their records.
+pub(crate) const MAX_INLINE_FIELDS: usize = 512;
 /// A collection with more bytes than this moves them to element records.
 pub(crate) const MAX_INLINE_BYTES: usize = 8 << 10;
 /// Keeps a collection that cannot have element records readable within [`Budget::held_bytes`].

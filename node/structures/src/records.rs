@@ -59,6 +59,12 @@ pub trait Records {
         limit: usize,
     ) -> Result<Vec<(Bytes, Entry)>, Self::Error>;
 
+    /// Announces element records that the program is about to [`get`](Self::get). A remote store reads them together.
+    #[doc(hidden)]
+    fn prefetch(&mut self, _keys: &mut dyn Iterator<Item = Bytes>) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
     /// Whether the program may write `key`. A collection stays one record if its element keys are not owned.
     fn owns(&self, key: &[u8]) -> bool;
 

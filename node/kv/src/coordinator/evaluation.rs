@@ -15,6 +15,7 @@ use thermocline_shard::waits::{self, Stage};
 use thermocline_structures::{is_dynamic, needs_values, sets_expiry};
 use tokio::sync::{Mutex, Semaphore};
 
+use super::pushdown::{Pushdown, Pushed};
 use super::source::ShardSource;
 use super::view::{Evaluated, Heads, NoSource, unchanged};
 use crate::byte_bound::HeldBytes;
@@ -107,17 +108,33 @@ impl ProgramReader {
 
     /// Runs a read-only program on the records of one moment. `None` if writers kept changing them.
     pub(super) async fn query(&self, program: &Program) -> Result<Option<Outcome>> {
-        let programs = slice::from_ref(program);
-        let (keys, omits_values) = (keys_of(programs), !needs_values(&program.code));
+        let (keys, omits_values) = (keys_of(slice::from_ref(program)), !needs_values(&program.code));
         let mut limit = self.limit(Locks::None);
         let Some(records) = self.dispatcher.read_atomically(&keys, omits_values, &mut limit).await? else {
             return Ok(None);
         };
         let mut heads = self.heads(keys, records);
-        let mut evaluated = self.run(&heads, programs, Locks::None).await?;
+        if let Some(pushdown) = Pushdown::plan(&self.dispatcher, program, &heads) {
+            let rest = match Box::pin(self.query_on(&mut heads, &pushdown.rest())).await? {
+                Some(Outcome::Reply(rest)) if !rest.is_empty() => rest,
+                conflict_or_abort => return Ok(conflict_or_abort),
+            };
+            match Box::pin(pushdown.finish(&self.dispatcher, &heads, rest)).await? {
+                Pushed::Reply(reply) => return Ok(Some(Outcome::Reply(reply))),
+                Pushed::Conflict => return Ok(None),
+                Pushed::Declined => {}
+            }
+        }
+        self.query_on(&mut heads, program).await
+    }
+
+    /// As [`query`](Self::query), on heads of one moment.
+    async fn query_on(&self, heads: &mut Heads, program: &Program) -> Result<Option<Outcome>> {
+        let programs = slice::from_ref(program);
+        let mut evaluated = self.run(heads, programs, Locks::None).await?;
         if let [Outcome::Archived(_)] = evaluated.outcomes[..] {
-            let _memory = Box::pin(self.fetch_stubs(&mut heads)).await?;
-            evaluated = self.run(&heads, programs, Locks::None).await?;
+            let _memory = Box::pin(self.fetch_stubs(heads)).await?;
+            evaluated = self.run(heads, programs, Locks::None).await?;
         }
         let is_valid = !evaluated.has_read_elements || Box::pin(self.still_hold(&evaluated.update.conditions)).await?;
         Ok(evaluated.outcomes.pop().filter(|_| is_valid))

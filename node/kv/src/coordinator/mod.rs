@@ -7,6 +7,8 @@
 //! | `groups` | Programs that read and write: their groups, and the optimistic attempt |
 //! | `locking` | The attempt under locks, after a conflict |
 //! | `evaluation`, `source`, `view` | Reads the keys of programs, and computes their effects |
+//! | `elements` | Reads the elements of large collections in few calls |
+//! | `pushdown` | Sends the reads of large collections to their shards |
 //! | `queue` | Orders and groups work by its keys |
 //! | `commit` | The memory and the task of a transaction |
 //! | `reply` | Connects that task to its requests |
@@ -16,10 +18,12 @@
 
 mod blind;
 mod commit;
+mod elements;
 mod evaluation;
 mod groups;
 mod locking;
 mod programs;
+mod pushdown;
 mod queue;
 mod reply;
 mod source;

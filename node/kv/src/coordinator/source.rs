@@ -18,12 +18,14 @@ use super::evaluation::Locks;
 use super::view::Source;
 use crate::byte_bound::HeldBytes;
 use crate::dispatcher::ReadLimit;
-use crate::{Call, Dispatcher, ErrorKind, KvError, Result, limits};
+use crate::{Call, Dispatcher, ErrorKind, KvError, PAGE_KEYS, Result, limits};
 
 /// The memory of a record besides its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 /// The same for an undeclared key, which also gets a condition.
 const HEAD_OVERHEAD_BYTES: usize = 256;
+/// The memory of the elements that are read for one command in advance.
+const MAX_PREFETCH_BYTES: usize = 8 << 20;
 /// A group leaves its further scripts to the next transaction after this time, well before its locks time out.
 const GROUP_TIME: Duration = Duration::from_millis(500);
 
@@ -61,6 +63,10 @@ impl ShardSource {
         self.routing_error.into_inner().map_or(Ok(()), Err)
     }
 
+    fn read_options(&self) -> wire::ReadKeys {
+        wire::ReadKeys { holds_locks: self.locks == Locks::Held, ..wire::ReadKeys::default() }
+    }
+
     fn hold(&mut self, bytes: usize) -> Result<()> {
         Ok(self.dispatcher.replicas().reader().pool().grow(&mut self.memory, bytes)?)
     }
@@ -76,8 +82,7 @@ impl Source for ShardSource {
 
     /// A transaction with locks must not wait for another one here. The record's condition reveals a write that the read has missed.
     fn head(&mut self, key: &Bytes) -> Result<Option<DetailedRecord>> {
-        let options = wire::ReadKeys { holds_locks: self.locks == Locks::Held, ..wire::ReadKeys::default() };
-        let mut limit = ReadLimit::none();
+        let (options, mut limit) = (self.read_options(), ReadLimit::none());
         let read = self.dispatcher.read_all(slice::from_ref(key), &options, &mut limit);
         let record = self.runtime.block_on(read)?.pop().flatten();
         let bytes = key.len() + record.as_ref().map_or(0, |record| record.value.len()) + HEAD_OVERHEAD_BYTES;
@@ -97,6 +102,22 @@ impl Source for ShardSource {
             return Err(ErrorKind::Internal.error("the shard's replica answered a read without records"));
         };
         Ok(self.count(page.records)?.pop())
+    }
+
+    fn elements(&mut self, keys: &[Bytes]) -> Result<Vec<Option<DetailedRecord>>> {
+        let (options, mut records, mut bytes) = (self.read_options(), Vec::with_capacity(keys.len()), 0);
+        for keys in keys.chunks(PAGE_KEYS) {
+            let mut limit = ReadLimit::new(MAX_PREFETCH_BYTES.saturating_sub(bytes), None);
+            let page = match self.runtime.block_on(self.dispatcher.read_all(keys, &options, &mut limit)) {
+                // Large elements are worth a call each.
+                Err(error) if error.kind() == ErrorKind::TooLarge => break,
+                page => page?,
+            };
+            let values: usize = page.iter().flatten().map(|record| record.value.len()).sum();
+            bytes += values + keys.iter().map(|key| key.len() + RECORD_OVERHEAD_BYTES).sum::<usize>();
+            records.extend(page);
+        }
+        self.hold(bytes).map(|()| records)
     }
 
     fn scan(&mut self, start: &[u8], end: &[u8], reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>> {

@@ -11,6 +11,7 @@ use thermocline_shard::operation::{Change, Outcome, Update};
 use thermocline_shard::program::{change_of, checked_code, entry_of};
 use thermocline_structures::{DeadlineRules, Entry, Kind, Records, head_of, is_dynamic, only_deletes};
 
+use super::elements::ElementCache;
 use crate::visibility::is_stub;
 
 /// Once replies and changes have this size, further programs are left to the next transaction.
@@ -54,6 +55,11 @@ pub(super) trait Source {
     fn head(&mut self, key: &Bytes) -> Result<Option<DetailedRecord>, Self::Error>;
 
     fn element(&mut self, key: &[u8]) -> Result<Option<DetailedRecord>, Self::Error>;
+
+    /// Reads elements in few calls. Returns the records of the first keys, or of none if that would not pay.
+    fn elements(&mut self, _keys: &[Bytes]) -> Result<Vec<Option<DetailedRecord>>, Self::Error> {
+        Ok(Vec::new())
+    }
 
     fn scan(
         &mut self,
@@ -121,6 +127,7 @@ impl Heads {
             used,
             discovered: BTreeMap::new(),
             changes: BTreeMap::new(),
+            elements: ElementCache::default(),
             has_read_elements: false,
         };
         let (mut outcomes, mut bytes, mut steps, mut frees_space) = (Vec::new(), 0, 0, true);
@@ -173,14 +180,18 @@ impl Heads {
         Ok(Evaluated { outcomes, update, has_read_elements, undeclared, now_ms: self.now_ms })
     }
 
+    /// The record of a declared key.
+    pub(super) fn record(&self, key: &[u8]) -> Option<&DetailedRecord> {
+        self.records[self.position(key)?].as_ref()
+    }
+
     fn position(&self, key: &[u8]) -> Option<usize> {
         self.keys.binary_search_by(|other| other.as_ref().cmp(key)).ok()
     }
 
     /// Lists the stub that a program has met, and those among its declared keys.
     fn stubs_among(&self, keys: &[Bytes], met: &DetailedRecord) -> Outcome {
-        let stubs =
-            keys.iter().filter_map(|key| self.records[self.position(key)?].as_ref()).filter(|record| is_stub(record));
+        let stubs = keys.iter().filter_map(|key| self.record(key)).filter(|record| is_stub(record));
         let stubs = stubs.filter(|stub| stub.key != met.key).chain([met]);
         let records =
             stubs.map(|stub| v1::Record { key: stub.key.clone(), value: Bytes::new(), version: stub.version });
@@ -201,6 +212,7 @@ struct View<'a, E> {
     /// The undeclared keys that were read. Each is read once, so that one condition covers all its uses.
     discovered: BTreeMap<Bytes, Option<DetailedRecord>>,
     changes: BTreeMap<Bytes, Option<Entry>>,
+    elements: ElementCache,
     has_read_elements: bool,
 }
 
@@ -212,9 +224,10 @@ impl<E: Source> View<'_, E> {
         let record = if let Some(position) = self.heads.position(key) {
             self.used[position] = true;
             self.heads.records[position].clone()
-        } else if head_of(key).is_some() {
+        } else if let Some(head) = head_of(key) {
             self.has_read_elements = true;
-            self.source.element(key).map_err(Interruption::Source)?
+            let head = self.heads.record(head).or_else(|| self.discovered.get(head)?.as_ref());
+            self.elements.get(key, head, self.source).map_err(Interruption::Source)?
         } else {
             self.discover(key).map_err(Interruption::Source)?
         };
@@ -280,6 +293,11 @@ impl<E: Source> Records for View<'_, E> {
     /// A shard hides expired records itself, but not the expired fields of a hash.
     fn field_clock(&mut self, key: &[u8]) -> Result<Option<u64>, Self::Error> {
         self.source.clock(key).map_err(Interruption::Source)
+    }
+
+    fn prefetch(&mut self, keys: &mut dyn Iterator<Item = Bytes>) -> Result<(), Self::Error> {
+        let unchanged = keys.filter(|key| !self.changes.contains_key(key));
+        self.elements.prefetch(unchanged, self.source).map_err(Interruption::Source)
     }
 
     /// An element must be in the shard of its head.

@@ -1,4 +1,4 @@
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -243,4 +243,30 @@ async fn nothing_spills_until_values_are_small_again() {
     reader.pool().value_sizes().saw(LARGE_VALUE_BYTES);
     assert_eq!(values(&reader, ["a", "b"]).await, ["local", "local"]);
     assert_eq!(reader.pool().value_sizes().expected(), 0);
+}
+
+/// Reads a head and 10,000 of its elements. The first run that gets to the end then writes the `changed` keys. Returns the runs that did.
+async fn complete_runs(changed: &'static [&'static str]) -> usize {
+    let (reader, _directory) = reader(1);
+    let (engine, runs) = (reader.engine().clone(), Arc::new(AtomicUsize::new(0)));
+    put(&engine, &["head"], b"old");
+    let (prefix, counted) = (thermocline_structures::elements_start(b"head"), Arc::clone(&runs));
+    let read = reader.run(PLAN, move |view| {
+        view.record(b"head")?;
+        for number in 0..10_000_u64 {
+            view.record(&[&prefix[..], &number.to_be_bytes()].concat())?;
+        }
+        if counted.fetch_add(1, Ordering::Relaxed) == 0 {
+            put(&engine, changed, b"new");
+        }
+        Ok(())
+    });
+    read.await.unwrap();
+    runs.load(Ordering::Relaxed)
+}
+
+#[tokio::test]
+async fn a_read_of_many_elements_starts_over_only_if_their_head_changes() {
+    assert_eq!(complete_runs(&["a", "b", "c", "d", "e", "f", "g", "h"]).await, 1);
+    assert_eq!(complete_runs(&["head"]).await, 2);
 }

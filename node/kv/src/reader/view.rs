@@ -1,8 +1,8 @@
 //! A consistent view of several records, normally without a snapshot.
 //!
 //! A view reads the live engine, so the row cache answers and each read counts as heat once. Afterwards, the write stamps show whether
-//! any of its keys changed meanwhile. Ranges need no check: they hold a collection's elements, and every write to those rewrites the
-//! head. After a conflict, or once it grows large, the read starts over on a snapshot.
+//! any of its keys changed meanwhile. The elements of a collection need no check, because every write to them rewrites the head.
+//! After a conflict, or once the records to check grow large, the read starts over on a snapshot.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -13,11 +13,14 @@ use thermocline_engine::{Engine, EngineError, KeyRange, Probe, Record, Snapshot}
 use thermocline_proto::v1::DetailedRecord;
 use thermocline_shard::operation::detailed;
 use thermocline_shard::program::RecordSource;
+use thermocline_structures::head_of;
 
 use super::{Reader, Workload};
 
 /// The memory of a record besides its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 256;
+/// The same for an element that the read set does not keep. Only its reply remains.
+const REPLY_OVERHEAD_BYTES: usize = 64;
 /// A read of more than this leaves the async worker.
 const IN_PLACE_BYTES: usize = 256 << 10;
 /// A read of more than this waits for [`LARGE_READ`].
@@ -97,15 +100,17 @@ impl ReadSet {
                 reads: RefCell::new(self),
                 snapshot: OnceCell::new(),
                 bytes: Cell::new(0),
+                checked_bytes: Cell::new(0),
+                has_read_elements: Cell::new(false),
                 turn: OnceCell::new(),
                 interruption: Cell::new(None),
             };
             let result = read(&view);
-            let (interruption, has_scanned) = (view.interruption.get(), view.snapshot.get().is_some());
+            let (interruption, has_read_elements) = (view.interruption.get(), view.has_read_elements.get());
             drop(view);
             match interruption {
                 Some(Interruption::Needs(tier)) => return Ok(Probe::Needs(tier)),
-                None if (self.records.len() <= 1 && !has_scanned) || self.is_current(&reader.engine) => {
+                None if (self.records.len() <= 1 && !has_read_elements) || self.is_current(&reader.engine) => {
                     return result.map(Probe::Ready);
                 }
                 None | Some(Interruption::NeedsSnapshot) => {
@@ -116,7 +121,11 @@ impl ReadSet {
     }
 
     fn is_current(&self, engine: &Engine) -> bool {
-        self.records.keys().all(|key| engine.last_written(key) <= self.began)
+        self.records.keys().all(|key| engine.last_written(key) <= self.began || self.has_head_of(key))
+    }
+
+    fn has_head_of(&self, key: &[u8]) -> bool {
+        head_of(key).is_some_and(|head| self.records.contains_key(head))
     }
 }
 
@@ -127,6 +136,9 @@ pub struct View<'a> {
     reads: RefCell<&'a mut ReadSet>,
     snapshot: OnceCell<Snapshot<'a>>,
     bytes: Cell<usize>,
+    /// The part of `bytes` that is not elements.
+    checked_bytes: Cell<usize>,
+    has_read_elements: Cell<bool>,
     turn: OnceCell<MutexGuard<'static, ()>>,
     interruption: Cell<Option<Interruption>>,
 }
@@ -154,8 +166,8 @@ impl<'a> View<'a> {
         }
     }
 
-    fn count(&self, records: &[DetailedRecord]) -> Result<(), EngineError> {
-        let bytes = self.bytes.get() + footprint(records).max(RECORD_OVERHEAD_BYTES);
+    fn count(&self, added: usize) -> Result<(), EngineError> {
+        let bytes = self.bytes.get() + added;
         self.bytes.set(bytes);
         if self.reach == 0 && bytes > IN_PLACE_BYTES {
             return Err(self.interrupt(Interruption::Needs(0)));
@@ -166,7 +178,8 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    fn find(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
+    /// The read set keeps the record for later attempts if `keeps` is set.
+    fn find(&self, key: &[u8], keeps: bool) -> Result<Option<DetailedRecord>, EngineError> {
         let mut reads = self.reads.borrow_mut();
         if let Some(known) = reads.records.get(key) {
             return Ok(known.clone());
@@ -180,7 +193,7 @@ impl<'a> View<'a> {
             }
             return Ok(found.map(|record| detailed(key, record)));
         }
-        if self.bytes.get() > LARGE_BYTES {
+        if self.checked_bytes.get() > LARGE_BYTES {
             return Err(self.interrupt(Interruption::NeedsSnapshot));
         }
         let probed = if self.reach == 0 && reads.point_reads > 0 {
@@ -192,21 +205,37 @@ impl<'a> View<'a> {
             reads.missed = Some(key.clone());
         }
         let record = self.ready(probed)?.map(|record| detailed(key.clone(), record));
-        reads.records.insert(key, record.clone());
+        if keeps {
+            reads.records.insert(key, record.clone());
+        }
         Ok(record)
     }
 }
 
 impl RecordSource for View<'_> {
     fn record(&self, key: &[u8]) -> Result<Option<DetailedRecord>, EngineError> {
-        let record = self.find(key)?;
-        self.count(record.as_slice()).map(|()| record)
+        let is_element = self.reads.borrow().has_head_of(key);
+        // A read that has outgrown the async worker is unlikely to start over again.
+        let keeps = !is_element || self.bytes.get() <= IN_PLACE_BYTES;
+        let record = self.find(key, keeps)?;
+        let bytes = match &record {
+            _ if keeps => footprint(&record).max(RECORD_OVERHEAD_BYTES),
+            Some(element) => element.value.len() + REPLY_OVERHEAD_BYTES,
+            None => REPLY_OVERHEAD_BYTES,
+        };
+        if is_element {
+            self.has_read_elements.set(true);
+        } else {
+            self.checked_bytes.set(self.checked_bytes.get() + bytes);
+        }
+        self.count(bytes).map(|()| record)
     }
 
     fn records(&self, range: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<DetailedRecord>, EngineError> {
         let found = self.ready(self.snapshot()?.probe_range(range, reverse, limit, self.reach)?)?;
         let records: Vec<_> = found.into_iter().map(|(key, record)| detailed(key, record)).collect();
-        self.count(&records).map(|()| records)
+        self.has_read_elements.set(true);
+        self.count(footprint(&records).max(RECORD_OVERHEAD_BYTES)).map(|()| records)
     }
 
     fn before_long_work(&self) -> Result<(), EngineError> {

@@ -34,6 +34,8 @@ pub(super) struct Cluster {
     host: Arc<Host<Engine, NoPeers>>,
     restore_fence: RestoreFence,
     prefixes: ArcSwap<PrefixMap>,
+    /// The keys and queries that its shards have been asked for.
+    pub(super) reads: AtomicU64,
     _directory: tempfile::TempDir,
 }
 
@@ -59,6 +61,7 @@ impl Cluster {
             host,
             restore_fence: RestoreFence::default(),
             prefixes: ArcSwap::default(),
+            reads: AtomicU64::new(0),
             _directory: directory,
         });
         tokio::spawn(Arc::new(cluster.store()).resolve_transactions());
@@ -189,7 +192,9 @@ impl Node for Cluster {
 
     fn count_spilled_read(&self, _: ShardId) {}
 
-    fn count(&self, _: ShardId, _: bool, _: &Context, _: &mut dyn Iterator<Item = &[u8]>) {}
+    fn count(&self, _: ShardId, writes: bool, _: &Context, keys: &mut dyn Iterator<Item = &[u8]>) {
+        self.reads.fetch_add(if writes { 0 } else { keys.count() as u64 }, Ordering::Relaxed);
+    }
 }
 
 #[derive(Clone)]

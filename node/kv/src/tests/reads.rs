@@ -1,12 +1,15 @@
 //! Reads of many keys.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
-use thermocline_proto::replica::v1::{Page, ReadKeys, WriteMark};
+use thermocline_proto::replica::v1::{self as wire, Page, ReadKeys, WriteMark};
 use thermocline_shard::operation::Outcome;
+use thermocline_structures::{Options, Program, Protocol};
 
 use super::{Cluster, call};
 use crate::dispatcher::ReadLimit;
-use crate::{Context, PAGE_BYTES, Store};
+use crate::{Context, Isolation, PAGE_BYTES, Store};
 
 async fn page(store: &Store, changed_since: Option<WriteMark>) -> Page {
     let keys = ["a", "b", "z", "c"].map(Bytes::from).to_vec();
@@ -95,5 +98,27 @@ async fn a_count_takes_each_live_key_once_across_steps_and_shards() {
     assert_eq!(store.count_keys(b"m", b"z").await.unwrap(), 4);
     let (beside_split, ()) = tokio::join!(Box::pin(store.count_keys(b"", b"")), Box::pin(cluster.split("large5")));
     assert_eq!(beside_split.unwrap(), 23);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn reads_of_large_collections_across_shards_take_one_query_for_each_shard() {
+    let cluster = Cluster::start(&["m"]).await;
+    let (store, members) = (cluster.store(), Vec::from_iter((0..200).map(|number| number.to_string())));
+    let words = |start: [&'static str; 2], count| start.into_iter().chain(members[..count].iter().map(String::as_str));
+    for (key, count) in [("a", 150), ("small", 1), ("z", 200)] {
+        call(&store, &Vec::from_iter(words(["SADD", key], count))).await;
+    }
+    let (options, mut expected) = (Options { scale: 2, ..Options::default() }, String::new());
+    let mut program = Program::with_options(Protocol::Resp2, 1, 0, &options);
+    for (key, count) in [("z", 200), ("a", 150), ("small", 1), ("missing", 0)].repeat(8) {
+        program.push(&Vec::from_iter(words(["SMISMEMBER", key], 200).map(|word| Bytes::from(word.to_owned()))));
+        expected += &format!("*200\r\n{}{}", ":1\r\n".repeat(count), ":0\r\n".repeat(200 - count));
+    }
+    let (keys, code) = program.into_parts();
+    let before = cluster.reads.load(Ordering::Relaxed);
+    let reply = store.query(wire::Program { keys, code, ..wire::Program::default() }, Isolation::Atomic).await;
+    assert!(reply.unwrap().unwrap() == expected);
+    assert_eq!(cluster.reads.load(Ordering::Relaxed) - before, 4 + 2, "the heads and the queries");
     cluster.stop().await;
 }

@@ -29,7 +29,23 @@ impl Collection {
         if self.header.packed {
             return self.get_packed(tx, subkey);
         }
-        Ok(tx.get_record(&self.element_key(subkey))?.map(|entry| entry.value))
+        Ok(tx.get_record_if(&self.element_key(subkey), self.has_stored_elements(tx))?.map(|entry| entry.value))
+    }
+
+    /// Announces the elements that [`get_element`](Self::get_element) will be asked for.
+    pub(super) fn prefetch_elements(
+        &self,
+        tx: &mut Transaction<'_>,
+        subkeys: impl Iterator<Item = [u8; 9]>,
+    ) -> Result<()> {
+        if self.header.packed || !self.has_stored_elements(tx) {
+            return Ok(());
+        }
+        tx.prefetch(subkeys.map(|subkey| self.element_key(&subkey)))
+    }
+
+    fn has_stored_elements(&self, tx: &Transaction<'_>) -> bool {
+        self.header.generation.is_some_and(|generation| tx.spilled.get(&generation) != Some(&self.key))
     }
 
     /// Writes an element, or deletes it if `value` is `None`.

@@ -4,13 +4,14 @@
 //! a hash, and a random member is one seek away.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::elements::numbered;
 use super::{Collection, Item, decode_items};
 use crate::error::Result;
-use crate::layout::Type;
+use crate::layout::{Header, Type, element_key};
 use crate::mix::hash;
 use crate::parse_integer;
 use crate::portable::Element;
@@ -48,7 +49,41 @@ pub(super) fn replace(items: &mut Vec<Item>, name: &Bytes, value: Option<Bytes>)
     }
 }
 
+/// The records in which a large hash, set or sorted set finds its members by name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Buckets {
+    /// The range of their keys.
+    pub keys: Range<Bytes>,
+    /// An upper bound on their number.
+    pub len: usize,
+    /// An upper bound on the size of their keys and values.
+    pub bytes: usize,
+}
+
+impl Buckets {
+    /// The buckets of the head with this key and value. `None` if it has none, or if they are packed.
+    pub fn of(key: &[u8], mut head: &[u8]) -> Option<Self> {
+        let header = Header::decode(&mut head)?;
+        let has_buckets = !header.packed && matches!(header.of, Type::Hash | Type::Set | Type::SortedSet);
+        let generation = header.generation.filter(|_| has_buckets)?;
+        let keys = element_key(key, generation, &[TAG])..element_key(key, generation, &[TAG + 1]);
+        let record_bytes = keys.start.len() + size_of::<u64>() + header.largest as usize;
+        Some(Self { keys, len: header.len, bytes: header.len.saturating_mul(record_bytes) })
+    }
+}
+
 impl Collection {
+    /// Announces the members that a command will read or change, so that a remote store needs one call for all.
+    pub(crate) fn prefetch<'a>(
+        &self,
+        tx: &mut Transaction<'_>,
+        names: impl IntoIterator<Item = &'a Bytes>,
+    ) -> Result<()> {
+        let numbers = names.into_iter().flat_map(|name| self.bucket_numbers(bucket_of(name)));
+        self.prefetch_elements(tx, numbers.map(|number| numbered(TAG, number)))
+    }
+
     pub(crate) fn get(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<Option<Bytes>> {
         if self.has_deadlines() {
             return Ok(self.field(tx, name)?.map(|field| field.value));
@@ -74,8 +109,9 @@ impl Collection {
     pub(crate) fn remove<'a>(
         &mut self,
         tx: &mut Transaction<'_>,
-        names: impl IntoIterator<Item = &'a Bytes>,
+        names: impl IntoIterator<Item = &'a Bytes> + Clone,
     ) -> Result<usize> {
+        self.prefetch(tx, names.clone())?;
         let mut removed = 0;
         if self.has_deadlines() {
             for name in names {

@@ -21,13 +21,16 @@ use std::cell::RefCell;
 use bytes::Bytes;
 
 pub(crate) use fields::{bucket_fields, decode_fields};
+pub use members::Buckets;
 pub(crate) use ordered::MAX_NAME_BYTES;
 pub(crate) use sorted::{Position, Score, Window};
 pub(crate) use timeline::{count_subkeys, decode_counts};
 
 use crate::error::{Error, Result, ensure};
 use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type, element_key};
-use crate::limits::{MAX_ELEMENTS, MAX_INLINE_BYTES, MAX_INLINE_ELEMENTS, MAX_KEY_BYTES, MAX_UNSPILLED_ELEMENTS};
+use crate::limits::{
+    MAX_ELEMENTS, MAX_INLINE_BYTES, MAX_INLINE_ELEMENTS, MAX_INLINE_FIELDS, MAX_KEY_BYTES, MAX_UNSPILLED_ELEMENTS,
+};
 use crate::transaction::Transaction;
 use crate::wire::{put_bytes, take_bytes};
 use crate::{Entry, Kind, parse_integer};
@@ -230,11 +233,13 @@ impl Collection {
 
     /// Moves the inline items to element records of a new generation.
     fn spill_if_large(&mut self, tx: &mut Transaction<'_>) -> Result<()> {
-        let large = self.inline.len() > MAX_INLINE_ELEMENTS || payload_bytes(&self.inline) > MAX_INLINE_BYTES;
+        let max_len = if self.of() == Type::Hash && tx.is_v3() { MAX_INLINE_FIELDS } else { MAX_INLINE_ELEMENTS };
+        let large = self.inline.len() > max_len || payload_bytes(&self.inline) > MAX_INLINE_BYTES;
         if !(large && self.can_spill(tx)) || self.expiry.is_maintenance {
             return Ok(());
         }
         self.start_generation(tx);
+        tx.spilled.extend(self.header.generation.map(|generation| (generation, self.key.clone())));
         let mut items = std::mem::take(&mut self.inline);
         if self.of() == Type::Hash {
             items = self.write_volatile(tx, items)?;

@@ -76,6 +76,7 @@ impl Input {
         if self.collection.len() <= wanted.len() * LOOKUP_COST {
             return self.all(tx);
         }
+        self.collection.prefetch(tx, wanted.keys())?;
         let mut found = Scores::new();
         for member in wanted.keys() {
             if let Some(score) = self.collection.get(tx, member)? {

@@ -116,6 +116,7 @@ fn for_each(
     missing: &Reply,
     visit: impl Fn(&mut Transaction<'_>, &mut Collection, Element) -> Result<Reply>,
 ) -> Result<Reply> {
+    hash.prefetch(tx, names)?;
     let mut replies = Vec::with_capacity(names.len());
     for name in names {
         replies.push(match hash.field(tx, name)? {
@@ -189,6 +190,7 @@ fn hsetex(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         return Ok(Reply::Integer(0));
     }
     let deadline = options.deadline(tx.now_ms, args.command)?;
+    hash.prefetch(tx, pairs.iter().map(|[name, _]| name))?;
     if let Some(exist) = options.fields_exist {
         for [name, _] in pairs {
             if tx.transient(|tx| hash.field(tx, name))?.is_some() != exist {

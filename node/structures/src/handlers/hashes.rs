@@ -45,6 +45,7 @@ fn hgetall(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
 fn hset(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, pairs) = (args.bytes()?, args.pairs()?);
     let mut hash = Collection::open(tx, key, Hash)?;
+    hash.prefetch(tx, pairs.iter().map(|[field, _]| field))?;
     let mut added = 0;
     for [field, value] in pairs {
         added += i64::from(hash.insert(tx, field, value.clone())?);

@@ -30,6 +30,7 @@ pub(super) fn set_reply(members: impl IntoIterator<Item = Bytes>) -> Reply {
 
 fn sadd(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let mut set = Collection::open(tx, args.bytes()?, Set)?;
+    set.prefetch(tx, args.rest)?;
     let mut added = 0;
     for member in args.rest {
         added += i64::from(set.insert(tx, member, Bytes::new())?);

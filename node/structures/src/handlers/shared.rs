@@ -47,6 +47,7 @@ pub(super) fn get(tx: &mut Transaction<'_>, args: Args<'_>, of: Type) -> Result<
 
 pub(super) fn get_many(tx: &mut Transaction<'_>, mut args: Args<'_>, of: Type) -> Result<Reply> {
     let collection = Collection::open(tx, args.bytes()?, of)?;
+    collection.prefetch(tx, args.rest)?;
     args.rest.iter().map(|name| value_reply(of, collection.get(tx, name)?)).collect::<Result<_>>().map(Reply::Array)
 }
 

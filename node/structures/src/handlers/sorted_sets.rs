@@ -91,6 +91,7 @@ fn zadd(tx: &mut Transaction<'_>, mut args: Args<'_>, increment: bool) -> Result
     let pairs = args.pairs()?.iter().map(|[score, member]| Some((parse_double(score)?, member)));
     let pairs = pairs.collect::<Option<Vec<_>>>().ok_or(Error::NOT_FLOAT)?;
     let mut set = Collection::open(tx, key, SortedSet)?;
+    set.prefetch(tx, pairs.iter().map(|(_, member)| *member))?;
     let (mut count, mut last) = (0, None);
     for (given, member) in pairs {
         let current = set.score(tx, member)?.map(Score::value);

@@ -88,3 +88,13 @@ fn long_keys_and_members_never_make_oversized_keys() {
         assert!(database.memory.entries.keys().all(|key| key.len() <= 4096));
     }
 }
+
+#[test]
+fn a_hash_of_version_3_stays_in_its_head_up_to_512_fields() {
+    for (is_v3, len, expected) in [(true, 512, "listpack"), (true, 513, "hashtable"), (false, 129, "hashtable")] {
+        let mut database = Database::default();
+        database.options.is_v3 = is_v3;
+        database.call(&(0..len).fold("HSET h".to_owned(), |command, number| format!("{command} m{number} v")));
+        assert_eq!(database.call("OBJECT ENCODING h"), expected, "{len}");
+    }
+}

@@ -71,11 +71,14 @@ impl Database {
     }
 
     /// Adds the hash `h`, set `s`, sorted set `z` and list `l`, each with the members `m0`, `m1` and so on.
+    /// Version 2 writes them, so that all four get element records at the same length.
     pub(crate) fn fill(mut self, len: usize) -> Self {
+        let is_v3 = std::mem::take(&mut self.options.is_v3);
         for (command, item) in [("HSET h", " m# #"), ("SADD s", " m#"), ("ZADD z", " # m#"), ("RPUSH l", " m#")] {
             let items: String = (0..len).map(|n| item.replace('#', &n.to_string())).collect();
             assert_eq!(self.call(&format!("{command}{items}")), format!(":{len}"));
         }
+        self.options.is_v3 = is_v3;
         self
     }
 

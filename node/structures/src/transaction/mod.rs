@@ -5,7 +5,7 @@ mod keyspace;
 mod names;
 mod overlay;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +33,8 @@ pub(crate) struct Transaction<'a> {
     overlay: Overlay,
     /// The stored record that [`Self::get_cached`] read last.
     cached: Option<(Bytes, Option<Entry>)>,
+    /// The generations to which this program has moved inline collections, with their keys. The store has none of their elements.
+    pub spilled: BTreeMap<u64, Bytes>,
     pub budget: Budget,
     pub steps: usize,
     /// How long its scripts have run.
@@ -65,6 +67,7 @@ impl<'a> Transaction<'a> {
             script_protocol: None,
             overlay: Overlay::default(),
             cached: None,
+            spilled: BTreeMap::new(),
             budget: if context.is_v2 { Budget::v2(context.options.scale) } else { Budget::V1 },
             steps: 0,
             script_time: Duration::ZERO,
@@ -149,11 +152,21 @@ impl<'a> Transaction<'a> {
         self.records.note_deadline(at_ms);
     }
 
+    /// Announces reads of element records. It counts no work, so the result of a program does not depend on it.
+    pub(crate) fn prefetch(&mut self, keys: impl Iterator<Item = Bytes>) -> Result<()> {
+        self.records.prefetch(&mut keys.filter(|key| !self.overlay.changes.contains_key(key)))
+    }
+
     pub(crate) fn get_record(&mut self, key: &[u8]) -> Result<Option<Entry>> {
+        self.get_record_if(key, key.len() <= MAX_KEY_BYTES)
+    }
+
+    /// As [`get_record`](Self::get_record), but asks the store only if the record `may_be_stored`.
+    pub(crate) fn get_record_if(&mut self, key: &[u8], may_be_stored: bool) -> Result<Option<Entry>> {
         self.charge(1, key.len())?;
         let entry = match self.overlay.changes.get(key) {
             Some(change) => change.clone(),
-            None if key.len() > MAX_KEY_BYTES => None,
+            None if !may_be_stored => None,
             None => self.records.get(key)?,
         };
         let bytes = entry.as_ref().map_or(0, |entry| entry.value.len());

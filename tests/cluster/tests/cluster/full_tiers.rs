@@ -113,8 +113,12 @@ async fn commands_that_free_space_work_and_the_others_get_oom() -> Result<()> {
     cluster.split("m")?;
     let mut nodes = NODES.iter().map(|node| cluster.connect(node)).collect::<Result<Vec<_>>>()?;
     for shard in ["a", "z"] {
-        let collections =
-            [("RPUSH", "list", "e#"), ("HSET", "hash", "f# v"), ("SADD", "set", "m#"), ("ZADD", "zset", "# m#")];
+        let collections = [
+            ("RPUSH", "list", "e#"),
+            ("HSET", "hash", "f# long-enough-for-element-records"),
+            ("SADD", "set", "m#"),
+            ("ZADD", "zset", "# m#"),
+        ];
         for (adding, key, element) in collections.into_iter().chain([("ZADD", "words", "0 m#")]) {
             fill(&mut nodes[0], &format!("{adding} {shard}/{key}"), element, 300)?;
         }

@@ -87,6 +87,7 @@ fn geoadd(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         members.push((Score::new(parse_point(&mut args)?.hash() as f64), args.bytes()?));
     }
     let (mut index, mut count) = (Collection::open(tx, key, SortedSet)?, 0);
+    index.prefetch(tx, members.iter().map(|(_, member)| *member))?;
     for (score, member) in members {
         if index.score(tx, member)?.map_or(!xx, |current| !nx && current != score) {
             count += i64::from(index.insert(tx, member, score.encode())? || count_changed);
@@ -112,6 +113,7 @@ fn describe(
     reply: impl Fn(Point) -> Reply,
 ) -> Result<Reply> {
     let index = Collection::open(tx, args.bytes()?, SortedSet)?;
+    index.prefetch(tx, args.rest)?;
     let replies =
         args.rest.iter().map(|member| Ok(locate(tx, &index, member)?.map_or_else(|| missing.clone(), &reply)));
     replies.collect::<Result<_>>().map(Reply::Array)

@@ -14,7 +14,7 @@ async fn collections_are_marked_in_the_history_and_their_range_deletes_are_shipp
     let client = cluster.client().await?;
     all_is_shipped(&cluster).await?;
 
-    let fields: Vec<_> = (0..200).map(|field| (field, field)).collect();
+    let fields: Vec<_> = (0..600).map(|field| (field, field)).collect();
     let () = redis.hset_multiple("hash", &fields)?;
     all_is_shipped(&cluster).await?;
     for command in ["get", "history"] {

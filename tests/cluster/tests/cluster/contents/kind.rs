@@ -17,8 +17,6 @@ use super::{Entry, Item, Value};
 
 /// The start of the year 2999.
 const FAR_FUTURE_MS: u64 = 32_472_144_000_000;
-/// A collection with more items has element records.
-const MAX_INLINE_ITEMS: usize = 128;
 
 /// The type of a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -43,6 +41,11 @@ impl Type {
             Self::List => "list",
             Self::Stream => "stream",
         }
+    }
+
+    /// A collection with more items has element records.
+    const fn max_inline_items(self) -> usize {
+        if matches!(self, Self::Hash) { 512 } else { 128 }
     }
 
     fn item(self, name: String, random: &mut ChaCha8Rng) -> Item {
@@ -112,7 +115,12 @@ impl Kind {
     /// An entry from which this kind is made. The caller then locks, deletes or archives it, or waits until `soon_ms`.
     pub(crate) fn generate(self, soon_ms: u64, random: &mut ChaCha8Rng) -> Entry {
         let any_type = *Type::ALL.choose(random).unwrap();
-        let (small, large) = (random.random_range(2..10), MAX_INLINE_ITEMS + random.random_range(1..20_usize));
+        let of = match self {
+            Self::Large(of) => of,
+            Self::LargeFieldTtls => Type::Hash,
+            _ => any_type,
+        };
+        let (small, large) = (random.random_range(2..10), of.max_inline_items() + random.random_range(1..20_usize));
         let far_ms = FAR_FUTURE_MS + random.random_range(0..1000_u64);
         let (value, expires_at_ms) = match self {
             Self::String | Self::Locked => (Value::String(word(random)), None),

@@ -14,7 +14,7 @@ const PINNED: usize = 4 * MIB;
 const FLOOD: usize = 64 * MIB;
 const STAGES: usize = 4;
 /// Too many to be stored inline.
-const ELEMENTS: usize = 300;
+const ELEMENTS: usize = 520;
 
 fn slow_reads(cluster: &Cluster) -> Result<u64> {
     let reads = |tier: &str| cluster.total(&format!("thermocline_tier_reads_total{{tier=\"{tier}\"}}"));

@@ -48,7 +48,7 @@ fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<(
     let mut databases = [cluster.connect("main-0")?, cluster.connect("main-1")?];
     command("SELECT 3").exec(&mut databases[1])?;
     for redis in &mut databases {
-        fill(redis, "HSET app/hash", "f# old", 500)?;
+        fill(redis, "HSET app/hash", "f# old", 550)?;
         command(&format!("MSET app/{long} old other old")).exec(redis)?;
         command("SET app/ttl old EX 100000").exec(redis)?;
     }
@@ -68,7 +68,7 @@ fn a_prefix_is_restored_beside_or_over_live_keys_in_every_database() -> Result<(
     for redis in &mut databases {
         for prefix in ["app/", "copy/"] {
             assert_eq!(command(&format!("KEYS {prefix}*")).query::<Vec<String>>(redis)?.len(), 3, "{prefix}");
-            assert_eq!(command(&format!("HVALS {prefix}hash")).query::<Vec<String>>(redis)?, vec!["old"; 500]);
+            assert_eq!(command(&format!("HVALS {prefix}hash")).query::<Vec<String>>(redis)?, vec!["old"; 550]);
             assert_eq!(get(redis, &format!("{prefix}{long}"))?.as_deref(), Some("old"));
             assert!(command(&format!("TTL {prefix}ttl")).query::<i64>(redis)? > 0);
         }
