@@ -45,6 +45,7 @@ mod redis_shards;
 mod released;
 mod repairs;
 mod sick_disk;
+mod sizes;
 mod slow_log;
 mod stripes;
 mod structures;
