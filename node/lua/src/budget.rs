@@ -90,6 +90,8 @@ pub(crate) struct Budget {
     limits: Limits,
     is_loading: bool,
     started: Instant,
+    /// See [`Host::exempt_time`](crate::Host::exempt_time).
+    pub(crate) exempt_time: Duration,
     checkpoints: u64,
     stack_base: usize,
     heap_base: usize,
@@ -108,6 +110,7 @@ impl Budget {
             limits,
             is_loading: false,
             started: Instant::now(),
+            exempt_time: Duration::ZERO,
             checkpoints: 0,
             stack_base: stack_position(),
             heap_base,
@@ -179,7 +182,7 @@ pub(crate) fn before_long_work(lua: &Lua) -> Result<()> {
 pub(crate) fn checkpoint(lua: &Lua) -> Result<()> {
     let mut budget = state::<Budget>(lua)?;
     budget.checkpoints += 1;
-    let elapsed = budget.started.elapsed();
+    let elapsed = budget.started.elapsed().saturating_sub(budget.exempt_time);
     let bytes = lua.used_memory().saturating_add(budget.native_bytes);
     if let Some(failure) = budget.exceeded(elapsed, bytes) {
         return Err(budget.stop(failure));

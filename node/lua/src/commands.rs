@@ -57,7 +57,9 @@ impl<'a> Commands<'a> {
             Some(problem) => Value::Error(format!("ERR {problem}")),
             None => {
                 let words = words(lua, args)?;
-                or_stop(lua, self.host.borrow_mut().call(&words, resp3, read_only))?
+                let reply = or_stop(lua, self.host.borrow_mut().call(&words, resp3, read_only))?;
+                state::<Budget>(lua)?.exempt_time = self.host.borrow().exempt_time();
+                reply
             }
         };
         let is_error = matches!(reply, Value::Error(_));

@@ -22,6 +22,7 @@ mod vm;
 use bytes::Bytes;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use std::sync::{LazyLock, OnceLock};
+use std::time::Duration;
 
 use crate::budget::Limits;
 use crate::pool::Pool;
@@ -88,6 +89,11 @@ pub trait Host {
 
     /// Called at most once, when the run turns out to be too long for an async worker.
     fn before_long_work(&mut self) -> Result<(), Abort>;
+
+    /// The part of the time in [`call`](Self::call) so far that does not count against the time limit.
+    fn exempt_time(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// A script or function, and its input.

@@ -34,6 +34,37 @@ fn the_time_limit_holds_in_lua_and_in_native_code() {
 }
 
 #[test]
+fn the_time_limit_spares_the_calls_that_the_host_exempts() {
+    struct Sleeper(Duration);
+    impl Host for Sleeper {
+        fn call(&mut self, words: &[Bytes], _: bool, _: bool) -> Result<Value, Abort> {
+            std::thread::sleep(Duration::from_millis(30));
+            if words[0] == "exempt" {
+                self.0 = Duration::from_secs(3600);
+            }
+            Ok(Value::Null)
+        }
+
+        fn permits(&mut self, _: &[Bytes]) -> Option<bool> {
+            None
+        }
+
+        fn exempt_time(&self) -> Duration {
+            self.0
+        }
+
+        fn before_long_work(&mut self) -> Result<(), Abort> {
+            Ok(())
+        }
+    }
+    let pool = Pool::new(Limits { time: Duration::from_millis(20), ..UNHURRIED });
+    let run = |source| pool.run(&script(source), &mut Sleeper(Duration::ZERO));
+    assert!(run("redis.call('other') redis.call('other')").is_err());
+    // A stall before the first call may still end a run.
+    assert!((0..5).any(|_| run("redis.call('exempt') redis.call('other')").is_ok()));
+}
+
+#[test]
 fn loading_a_library_has_its_own_time_limit() {
     let pool = Pool::new(Limits { load_time: Duration::ZERO, ..UNHURRIED });
     let error = pool.library(b"#!lua name=a\nrepeat until false").unwrap_err();
