@@ -23,8 +23,11 @@ pub(crate) fn memory_of(operation: &Operation) -> usize {
 /// Refuses a batch that a node with this much memory would not survive. Each replica holds about eight copies of a batch at once, and
 /// again when it replays its log. One value of the largest size always passes.
 pub(crate) fn fits_memory(bytes: usize, memory: u64) -> Result<()> {
-    let most = usize::try_from(memory / 16).unwrap_or(usize::MAX).max(2 * MAX_VALUE_BYTES);
-    at_most("mutations", "bytes in memory, too many for the memory limit of this node", bytes, most)
+    at_most("mutations", "bytes in memory, too many for the memory limit of this node", bytes, max_batch_bytes(memory))
+}
+
+pub(crate) fn max_batch_bytes(memory: u64) -> usize {
+    usize::try_from(memory / 16).unwrap_or(usize::MAX).max(2 * MAX_VALUE_BYTES)
 }
 
 pub fn at_most(field: &str, what: &str, actual: usize, limit: usize) -> Result<()> {

@@ -159,6 +159,11 @@ pub fn locked_by(prepare: &wire::Prepare) -> impl Iterator<Item = &Bytes> + Clon
     prepare.update.iter().flat_map(keys_of).chain(&prepare.lock_keys).chain(with_receipts)
 }
 
+/// Whether a prepare needs the locks that its transaction has taken earlier, instead of taking any.
+pub(crate) fn continues_locks(prepare: &wire::Prepare) -> bool {
+    matches!(prepare.mode(), wire::PrepareMode::Stage | wire::PrepareMode::Renew)
+}
+
 /// How long an operation that [`yields`] waits for its keys. That usually outlasts the locks of a committed transaction.
 #[doc(hidden)]
 pub const YIELD_AFTER: Duration = Duration::from_millis(25);

@@ -15,6 +15,8 @@ use crate::operation::{Change, Outcome, detailed, is_expired, plain};
 
 /// Starts the reply that names a key of another shard. No reply of a program starts with it.
 const FOREIGN_KEY_TAG: u8 = 1;
+/// The same for the reply that names a key which needs staging.
+const STAGING_TAG: u8 = 2;
 /// The memory of the undeclared keys that a program uses, counting [`KEY_OVERHEAD_BYTES`] for each.
 const MAX_UNDECLARED_BYTES: usize = 32 << 20;
 const KEY_OVERHEAD_BYTES: usize = 192;
@@ -101,6 +103,7 @@ pub fn run(
         Err(Interruption::Stub(key)) if program.keys.contains(&key) => stubs_among(&program.keys, source)?,
         Err(Interruption::Stub(key)) => stubs_among(&[key], source)?,
         Err(Interruption::ForeignKey(key)) => Outcome::Reply([&[FOREIGN_KEY_TAG], &key[..]].concat().into()),
+        Err(Interruption::Staging(key)) => staging_request(&key),
         Err(Interruption::TooManyKeys) => Outcome::Reply(Output::refused(TOO_MANY_KEYS)),
         Err(Interruption::Storage(error)) => return Err(error),
     };
@@ -120,6 +123,21 @@ pub fn checked_code(program: &wire::Program, is_stale: impl Fn(&wire::WatchToken
 pub fn foreign_key(outcome: &Outcome) -> Option<Bytes> {
     let Outcome::Reply(reply) = outcome else { return None };
     (reply.first() == Some(&FOREIGN_KEY_TAG)).then(|| reply.slice(1..))
+}
+
+/// The outcome of a program that has stopped without effect, because it can go on only under a renewed lock on `key`.
+#[doc(hidden)]
+#[must_use]
+pub fn staging_request(key: &[u8]) -> Outcome {
+    Outcome::Reply([&[STAGING_TAG], key].concat().into())
+}
+
+/// The key of a [`staging_request`].
+#[doc(hidden)]
+#[must_use]
+pub fn staging_key(outcome: &Outcome) -> Option<Bytes> {
+    let Outcome::Reply(reply) = outcome else { return None };
+    (reply.first() == Some(&STAGING_TAG)).then(|| reply.slice(1..))
 }
 
 /// The outcome that lists all stubs among these keys, so that one recall is enough.
@@ -159,6 +177,7 @@ pub fn change_of((key, entry): (Bytes, Option<Entry>)) -> Change {
 enum Interruption {
     Stub(Bytes),
     ForeignKey(Bytes),
+    Staging(Bytes),
     TooManyKeys,
     Storage(EngineError),
 }
@@ -284,5 +303,9 @@ impl<S: RecordSource> Records for View<'_, S> {
         } else {
             self.source.note_deadline(at_ms);
         }
+    }
+
+    fn begin_staging(&mut self, key: &[u8]) -> Result<Option<u64>, Interruption> {
+        Err(Interruption::Staging(Bytes::copy_from_slice(key)))
     }
 }

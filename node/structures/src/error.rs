@@ -57,6 +57,8 @@ impl Error {
     pub(crate) const TOO_MANY_MESSAGES: Self = Self::limit(MESSAGES_EXCEEDED);
     pub(crate) const TOO_MANY_UNSPILLED: Self =
         Self::limit("ERR a collection under this key is limited to 65536 elements, because it must stay one record");
+    pub(crate) const DIVIDED_COLLECTION: Self =
+        Self::limit("ERR a shard boundary divides this collection; merge the two shards");
     pub(crate) const CHANGES_TOO_LARGE: Self = Self::Limit(Limit::Changes);
     pub(crate) const TOO_MUCH_WORK: Self = Self::Limit(Limit::Work);
     pub(crate) const OUT_OF_TIME: Self = Self::limit(TIME_EXCEEDED);

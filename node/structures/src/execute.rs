@@ -177,6 +177,18 @@ impl<R: Records> Records for Erased<'_, R> {
     fn note_deadline(&mut self, at_ms: u64) {
         self.records.note_deadline(at_ms);
     }
+
+    fn begin_staging(&mut self, key: &[u8]) -> error::Result<Option<u64>> {
+        self.records.begin_staging(key).map_err(|error| self.fail(error))
+    }
+
+    fn stage(&mut self, elements: Vec<(Bytes, Bytes)>) -> error::Result<()> {
+        self.records.stage(elements).map_err(|error| self.fail(error))
+    }
+
+    fn transaction_bytes(&self) -> Option<usize> {
+        self.records.transaction_bytes()
+    }
 }
 
 #[cfg(test)]

@@ -20,6 +20,8 @@ const EXTERNAL: u8 = 1;
 const PACKED: u8 = 2;
 /// A flag in the storage byte: [`Deadlines`] follow the length.
 const HAS_DEADLINES: u8 = 0x10;
+/// Another one: see [`Header::trimmed`].
+const TRIMMED: u8 = 0x20;
 
 /// The type of a collection. The discriminants are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +55,10 @@ pub(crate) struct Header {
     pub scores: (u64, u64),
     /// Set if a field of a hash has a deadline.
     pub deadlines: Option<Deadlines>,
+    /// The generation of a list or stream may have elements beyond its bounds.
+    pub trimmed: bool,
+    /// The entries of a trimmed stream start at this id.
+    pub floor: u128,
 }
 
 impl Header {
@@ -66,6 +72,8 @@ impl Header {
             first: 1 << 63,
             scores: (u64::MAX, 0),
             deadlines: None,
+            trimmed: false,
+            floor: 0,
         }
     }
 
@@ -75,7 +83,8 @@ impl Header {
             Some(_) if self.packed => PACKED,
             Some(_) => EXTERNAL,
         };
-        let mut out = vec![HEAD_VERSION, self.of as u8, storage | self.deadlines.map_or(0, |_| HAS_DEADLINES)];
+        let flags = self.deadlines.map_or(0, |_| HAS_DEADLINES) | if self.trimmed { TRIMMED } else { 0 };
+        let mut out = vec![HEAD_VERSION, self.of as u8, storage | flags];
         put_len(&mut out, self.len);
         self.deadlines.iter().for_each(|deadlines| deadlines.encode(&mut out));
         if let Some(generation) = self.generation {
@@ -87,6 +96,7 @@ impl Header {
                     out.put_u64(self.scores.0);
                     out.put_u64(self.scores.1);
                 }
+                Type::Stream if self.trimmed => out.put_u128(self.floor),
                 Type::Hash | Type::Set | Type::Stream => {}
             }
         }
@@ -109,6 +119,9 @@ impl Header {
         match storage {
             INLINE => return Some(header),
             EXTERNAL | PACKED => header.packed = storage == PACKED,
+            _ if matches!((of, storage ^ TRIMMED), (Type::List | Type::Stream, EXTERNAL | PACKED)) => {
+                (header.packed, header.trimmed) = (storage ^ TRIMMED == PACKED, true);
+            }
             _ => return None,
         }
         header.generation = Some(input.try_get_u64().ok()?);
@@ -116,6 +129,7 @@ impl Header {
         match of {
             Type::List => header.first = input.try_get_u64().ok().filter(|first| (1 << 62..3 << 62).contains(first))?,
             Type::SortedSet => header.scores = (input.try_get_u64().ok()?, input.try_get_u64().ok()?),
+            Type::Stream if header.trimmed => header.floor = input.try_get_u128().ok()?,
             Type::Hash | Type::Set | Type::Stream => {}
         }
         Some(header)
@@ -124,6 +138,16 @@ impl Header {
 
 pub(crate) fn element_key(key: &[u8], generation: u64, subkey: &[u8]) -> Bytes {
     [key, &GAP, &MARKER, &generation.to_be_bytes(), subkey].concat().into()
+}
+
+/// The key of an empty orphan, whose write makes the sweeper visit the collection at `key` soon.
+pub(crate) fn sweep_marker(key: &[u8]) -> Bytes {
+    element_key(key, 0, &[])
+}
+
+/// Whether the write of this key asks for a sweep of its collection. Internal to Thermocline's crates.
+pub fn is_sweep_marker(key: &[u8]) -> bool {
+    key.ends_with(&[0; 8]) && generation_prefix(key) == Some(key)
 }
 
 /// A key before all element records of the collection at `key`, and after all other keys that precede them.

@@ -58,11 +58,11 @@ pub use error::exceeds_budget;
 pub use error::wrong_type;
 pub use execute::run;
 pub use glob::{glob_matches, glob_prefix};
-#[doc(hidden)]
-pub use layout::has_elements;
 pub use layout::{
     check_key, elements_end, elements_start, generation_prefix, head_of, is_orphan, split_point, type_name,
 };
+#[doc(hidden)]
+pub use layout::{has_elements, is_sweep_marker};
 pub use number::parse_integer;
 #[doc(hidden)]
 pub use options::{Answer, Grant, Options};
@@ -72,6 +72,6 @@ pub use output::{Block, Output, Publication};
 pub use partition::Partition;
 pub use program::{Program, only_deletes};
 #[doc(hidden)]
-pub use program::{is_dynamic, needs_values, with_failed_watch};
+pub use program::{has_oversized_argument, is_dynamic, needs_values, with_failed_watch};
 pub use records::{Effects, Entry, Kind, Memory, Records};
 pub use reply::{Protocol, Reply, reply_len};

@@ -9,7 +9,7 @@ use crate::collection::{
     Item, Score, bucket_fields, count_subkeys, decode_counts, decode_fields, decode_items, listed_items, listing_tag,
 };
 pub use crate::layout::Type;
-use crate::layout::{Header, element_key};
+use crate::layout::{Header, element_key, generation_prefix};
 use crate::number::format_double;
 use crate::wire::leading_u64;
 use crate::{Entry, Program, Protocol, Records, parse_integer, run};
@@ -112,7 +112,9 @@ impl Head {
 
     /// The elements of one record. `suffix` is its key after the [`Self::record_prefix`].
     pub fn record_elements(&self, suffix: Bytes, value: Bytes) -> Vec<Element> {
+        let is_trimmed = |suffix: &[u8]| self.header.is_trimmed(&[&[listing_tag(self.of())], suffix].concat());
         let listed = |suffix: Bytes, value| match self.of() {
+            _ if self.header.trimmed && is_trimmed(&suffix) => Vec::new(),
             Type::Hash => bucket_fields(&suffix, value).unwrap_or_default(),
             of => self.elements(listed_items(of, suffix, value).unwrap_or_default()),
         };
@@ -121,6 +123,24 @@ impl Head {
         }
         let run = decode_items(value).unwrap_or_default().into_iter().filter(|(subkey, _)| !subkey.is_empty());
         run.flat_map(|(subkey, value)| listed(subkey.slice(1..), value)).collect()
+    }
+
+    /// If a trim has removed all elements of a record of this generation: the key up to which that holds for all records.
+    pub fn trimmed_until(&self, key: &[u8], value: &[u8]) -> Option<Bytes> {
+        let (prefix, subkey) = self.split_if_trimmed(key)?;
+        Some([prefix, &self.header.trimmed_until(subkey, value)?].concat().into())
+    }
+
+    /// The first key after one of this generation whose record may hold only trimmed elements.
+    pub fn next_trimmed(&self, key: &[u8]) -> Option<Bytes> {
+        let (prefix, subkey) = self.split_if_trimmed(key)?;
+        let next = [subkey, &[0]].concat();
+        let range = self.header.trimmed_subkeys().into_iter().find(|range| next < range.end)?;
+        Some([prefix, &range.start.max(next)].concat().into())
+    }
+
+    fn split_if_trimmed<'a>(&self, key: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+        if self.header.trimmed { key.split_at_checked(generation_prefix(key)?.len()) } else { None }
     }
 
     fn elements(&self, items: Vec<Item>) -> Vec<Element> {

@@ -3,6 +3,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::layout::validate_key;
+use crate::limits::MAX_VALUE_BYTES;
 use crate::options::take_database;
 use crate::wire::{put_bytes, put_len, put_words, take_bytes, take_flag, take_len, take_words};
 use crate::{Command, DeadlineRules, Options, Protocol, Reply, keys, lookup};
@@ -230,6 +231,14 @@ pub fn only_deletes(code: &Bytes) -> bool {
             Step::Reply(_) | Step::Select(_) => true,
         })
     })
+}
+
+/// Whether a version 3 program has an argument that no record can hold, so that it will stage. Internal to Thermocline's crates.
+pub fn has_oversized_argument(code: &Bytes) -> bool {
+    let is_oversized =
+        |step: &Step| matches!(step, Step::Command(words) if words.iter().any(|word| word.len() > MAX_VALUE_BYTES));
+    code.len() > MAX_VALUE_BYTES
+        && decode(code).is_some_and(|program| program.context.options.is_v3 && program.steps.iter().any(is_oversized))
 }
 
 /// Whether a program may read the value of a string. Internal to Thermocline's crates.

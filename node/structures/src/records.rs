@@ -83,6 +83,26 @@ pub trait Records {
     /// The program has hidden a hash's field because this deadline has passed, or relies on the field until it does.
     #[doc(hidden)]
     fn note_deadline(&mut self, _at_ms: u64) {}
+
+    /// Asks for work of any length on the collection at `key`, and returns an unused generation to [`stage`](Self::stage). A
+    /// store that must first lock the key fails, and runs the program again. `None` leaves the program within its limits.
+    #[doc(hidden)]
+    fn begin_staging(&mut self, _key: &[u8]) -> Result<Option<u64>, Self::Error> {
+        Ok(None)
+    }
+
+    /// Stores the keys and values of elements at once, so that later reads find them. They belong to one generation from
+    /// [`begin_staging`](Self::begin_staging).
+    #[doc(hidden)]
+    fn stage(&mut self, _elements: Vec<(Bytes, Bytes)>) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
+    /// The limit on the locks of the changes, if they commit as a transaction across shards.
+    #[doc(hidden)]
+    fn transaction_bytes(&self) -> Option<usize> {
+        None
+    }
 }
 
 /// The result of a program.
@@ -104,6 +124,9 @@ pub struct Memory {
     pub entries: BTreeMap<Bytes, Entry>,
     /// The number of records requested by `get` or returned by `scan`.
     pub reads: usize,
+    /// The number of records that programs have staged.
+    #[doc(hidden)]
+    pub staged: usize,
     version: u64,
 }
 
@@ -142,6 +165,17 @@ impl Records for Memory {
 
     fn owns(&self, _: &[u8]) -> bool {
         true
+    }
+
+    fn begin_staging(&mut self, _: &[u8]) -> Result<Option<u64>, Infallible> {
+        self.version += 1;
+        Ok(Some(self.version))
+    }
+
+    fn stage(&mut self, elements: Vec<(Bytes, Bytes)>) -> Result<(), Infallible> {
+        self.staged += elements.len();
+        self.apply(elements.into_iter().map(|(key, value)| (key, Some(Entry::new(Kind::Element, value, 0)))).collect());
+        Ok(())
     }
 }
 

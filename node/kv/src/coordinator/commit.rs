@@ -23,7 +23,7 @@ pub(super) const LOCK_OVERHEAD_BYTES: usize = 512;
 /// The size of a lock's record besides its keys and value.
 const LOCK_FRAMING_BYTES: usize = 64;
 /// A snapshot carries all locks of its shard in one message.
-const MAX_LOCK_BYTES: usize = 66 << 20;
+pub(super) const MAX_LOCK_BYTES: usize = 66 << 20;
 /// A larger transaction replies after its cleanup, because its memory could refuse its client's next one.
 const EARLY_REPLY_BYTES: usize = 2 << 20;
 /// After parallel prepares have met a lock, this many transactions prepare in key order.
@@ -35,13 +35,15 @@ pub(super) type Attempted<T> = Result<T, Failure<KvError>>;
 pub(super) struct Open {
     pub(super) transaction: Transaction,
     memory: Option<(HeldBytes, usize)>,
+    /// Whether its programs may [stage](super::staging).
+    pub(super) stages: bool,
     /// For each program, the id under which another node has forwarded it.
     pub(super) attempts: Vec<Option<AttemptId>>,
 }
 
 impl Open {
     pub(super) fn new(request: Option<RequestId>) -> Self {
-        Self { transaction: Transaction::new(request), memory: None, attempts: Vec::new() }
+        Self { transaction: Transaction::new(request), memory: None, stages: false, attempts: Vec::new() }
     }
 
     /// Has the replies of the forwarded programs commit with their changes, in case this node fails before it responds.

@@ -11,10 +11,12 @@ use bytes::Bytes;
 use thermocline_proto::replica::v1::{self as wire, Program};
 use thermocline_proto::v1::{Condition, DetailedRecord, RecordType};
 use thermocline_shard::operation::Outcome;
+use thermocline_shard::program::staging_key;
 use thermocline_shard::waits::{self, Stage};
 use thermocline_structures::{is_dynamic, needs_values, sets_expiry};
 use tokio::sync::{Mutex, Semaphore};
 
+use super::commit::MAX_LOCK_BYTES;
 use super::pushdown::{Pushdown, Pushed};
 use super::source::ShardSource;
 use super::view::{Evaluated, Heads, NoSource, unchanged};
@@ -93,17 +95,38 @@ impl ProgramReader {
         locks: Locks,
         pinned_ms: Option<u64>,
     ) -> Result<Evaluated> {
+        let mut limit = self.limit(locks);
+        self.run(&self.heads_within(&mut limit, programs, keys, locks, pinned_ms).await?, programs, locks).await
+    }
+
+    /// Reads the heads for a long evaluation under locks, which must not keep the turn of large reads.
+    pub(super) async fn read_heads(
+        &self,
+        programs: &[Program],
+        keys: Vec<Bytes>,
+        pinned_ms: Option<u64>,
+    ) -> Result<Heads> {
+        self.heads_within(&mut self.limit(Locks::Held), programs, keys, Locks::Held, pinned_ms).await
+    }
+
+    async fn heads_within(
+        &self,
+        limit: &mut ReadLimit<'_>,
+        programs: &[Program],
+        keys: Vec<Bytes>,
+        locks: Locks,
+        pinned_ms: Option<u64>,
+    ) -> Result<Heads> {
         let options = wire::ReadKeys {
             omit_plain_values: !programs.iter().any(|program| needs_values(&program.code)),
             holds_locks: locks == Locks::Held,
             ..wire::ReadKeys::default()
         };
-        let mut limit = self.limit(locks);
-        let records = self.dispatcher.read_all(&keys, &options, &mut limit).await?;
+        let records = self.dispatcher.read_all(&keys, &options, limit).await?;
         let mut heads = Heads { boundaries: self.boundaries(&keys).await?, ..self.heads(keys, records) };
         heads.tokens = Box::pin(self.watch_tokens(programs, locks)).await?;
         heads.now_ms = pinned_ms.unwrap_or(heads.now_ms);
-        self.run(&heads, programs, locks).await
+        Ok(heads)
     }
 
     /// Runs a read-only program on the records of one moment. `None` if writers kept changing them.
@@ -116,6 +139,7 @@ impl ProgramReader {
         let mut heads = self.heads(keys, records);
         if let Some(pushdown) = Pushdown::plan(&self.dispatcher, program, &heads) {
             let rest = match Box::pin(self.query_on(&mut heads, &pushdown.rest())).await? {
+                Some(outcome) if staging_key(&outcome).is_some() => return Ok(Some(outcome)),
                 Some(Outcome::Reply(rest)) if !rest.is_empty() => rest,
                 conflict_or_abort => return Ok(conflict_or_abort),
             };
@@ -162,11 +186,12 @@ impl ProgramReader {
         let time = self.node.time();
         // The shards' leaders check the resulting deadlines against their own clocks.
         let deadline_rules = deadlines::rules(time, 0);
-        Heads { keys, records, now_ms: time.estimate_ms(), deadline_rules, ..Heads::default() }
+        let transaction_bytes = limits::max_batch_bytes(self.node.memory_limit()).min(MAX_LOCK_BYTES);
+        Heads { keys, records, now_ms: time.estimate_ms(), deadline_rules, transaction_bytes, ..Heads::default() }
     }
 
     /// The limit on the heads of one evaluation.
-    fn max_bytes(&self) -> usize {
+    pub(super) fn max_bytes(&self) -> usize {
         (self.node.memory_limit() / 8).clamp(32 << 20, 512 << 20) as usize
     }
 

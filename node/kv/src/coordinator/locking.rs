@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thermocline_proto::replica::v1::Program;
 use thermocline_shard::operation::{Obstacle, Outcome, Update, blocked};
+use thermocline_shard::program::staging_key;
 use thermocline_shard::transaction::{Failure, LOCK_TIMEOUTS_MS};
 use tokio::time::Instant;
 
@@ -72,8 +73,13 @@ impl Coordinator {
         // Keys may depend on the time, and on random numbers that it seeds.
         let mut pinned_ms = None;
         for _ in 0..MAX_EVALUATIONS {
-            let evaluation = self.reader.evaluate_on(programs, listed(keys), Locks::Held, pinned_ms);
-            let mut evaluated = evaluation.await.map_err(Failure::Refused)?;
+            let evaluated = if open.stages {
+                Box::pin(self.evaluate_staging(open, programs, listed(keys), pinned_ms)).await?
+            } else {
+                let evaluation = self.reader.evaluate_on(programs, listed(keys), Locks::Held, pinned_ms);
+                Some(evaluation.await.map_err(Failure::Refused)?)
+            };
+            let Some(mut evaluated) = evaluated else { return Ok(Err(blocked(Obstacle::Aborted).into())) };
             let mut conditions = std::mem::take(&mut evaluated.update.conditions);
             if evaluated.undeclared.is_empty() {
                 return Ok(Ok(evaluated));
@@ -82,6 +88,11 @@ impl Coordinator {
             keys.extend(evaluated.undeclared.iter().cloned());
             self.reserve(open, &evaluated.update, &listed(keys))?;
             match open.transaction.extend(shards, evaluated.undeclared.clone(), conditions).await? {
+                // The program has stopped to have these keys locked before it stages.
+                None if open.stages && evaluated.outcomes.iter().any(|outcome| staging_key(outcome).is_some()) => {
+                    pinned_ms = Some(evaluated.now_ms);
+                    continue;
+                }
                 None => return Ok(Ok(evaluated)),
                 Some(Outcome::ConditionFailed(_)) => self.count_conflict(),
                 Some(obstacle) => return Ok(Err(obstacle.into())),

@@ -6,6 +6,7 @@
 //! | `blind` | Group commit of programs that read nothing |
 //! | `groups` | Programs that read and write: their groups, and the optimistic attempt |
 //! | `locking` | The attempt under locks, after a conflict |
+//! | `staging` | Programs that write more than a transaction can hold |
 //! | `evaluation`, `source`, `view` | Reads the keys of programs, and computes their effects |
 //! | `elements` | Reads the elements of large collections in few calls |
 //! | `pushdown` | Sends the reads of large collections to their shards |
@@ -27,6 +28,7 @@ mod pushdown;
 mod queue;
 mod reply;
 mod source;
+mod staging;
 mod view;
 
 use std::sync::Arc;
@@ -56,6 +58,7 @@ pub(crate) struct Coordinator {
     blind_writes: Mutex<Queue<blind::Write>>,
     programs: Mutex<Queue<groups::Job>>,
     forwarded: Semaphore,
+    staging: Arc<Semaphore>,
     /// This many further transactions prepare in key order.
     ordered: AtomicU32,
     conflicts: AtomicU64,
@@ -70,6 +73,7 @@ impl Coordinator {
             blind_writes: Mutex::default(),
             programs: Mutex::default(),
             forwarded: Semaphore::new(MAX_FORWARDED),
+            staging: Arc::new(Semaphore::new(staging::MAX_STAGING)),
             ordered: AtomicU32::new(0),
             conflicts: AtomicU64::new(0),
         })

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use thermocline_proto::replica::v1::Program;
 use thermocline_shard::operation::{self, Kind, Operation, Outcome};
-use thermocline_shard::program::foreign_key;
+use thermocline_shard::program::{foreign_key, staging_key};
 use thermocline_shard::transaction::{Failure, Shards};
-use thermocline_structures::is_dynamic;
+use thermocline_structures::{has_oversized_argument, is_dynamic};
 use tokio::time::Instant;
 
 use super::view::Evaluated;
@@ -40,6 +40,23 @@ impl Coordinator {
         else {
             return Ok(Some(self.dispatcher.call(call).await?));
         };
+        // No message or log entry could carry such a program.
+        if has_oversized_argument(&program.code) && !program.keys.is_empty() {
+            return Box::pin(self.run_staged(program, None)).await.map(Some);
+        }
+        let outcome = self.run_unstaged(call, program, isolation).await?;
+        match outcome.as_ref().and_then(staging_key) {
+            Some(key) => Box::pin(self.run_staged(program, Some(key))).await.map(Some),
+            None => Ok(outcome),
+        }
+    }
+
+    async fn run_unstaged(
+        self: &Arc<Self>,
+        call: &Call,
+        program: &Program,
+        isolation: Isolation,
+    ) -> Result<Option<Outcome>> {
         if is_dynamic(&program.code) {
             return Box::pin(self.run_dynamic(program.clone())).await.map(Some);
         }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::RecordType;
 use thermocline_shard::operation::Outcome;
+use thermocline_shard::program::staging_key;
 use thermocline_shard::transaction::{Failure, Shards};
 use thermocline_structures::{Partition, Program, has_elements};
 
@@ -56,6 +57,7 @@ impl Pushdown {
         let (mut replies, mut memory, mut bytes) = (vec![rest], pool.answer_bytes(), 0);
         for part in &self.0.parts[1..] {
             let reply = match dispatcher.call(&Call::Query(watching(part, heads))).await {
+                Ok(outcome) if staging_key(&outcome).is_some() => return Ok(Pushed::Declined),
                 Ok(Outcome::Reply(reply)) if reply.is_empty() => return Ok(Pushed::Conflict),
                 Ok(Outcome::Reply(reply)) if bytes + reply.len() <= MAX_REPLY_BYTES => reply,
                 Ok(_) | Err(Failure::SpansShards(_)) => return Ok(Pushed::Declined),

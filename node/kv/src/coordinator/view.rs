@@ -8,8 +8,8 @@ use thermocline_proto::replica::v1::{Program, RecordList};
 use thermocline_proto::v1::condition::Expected;
 use thermocline_proto::v1::{self, DetailedRecord};
 use thermocline_shard::operation::{Change, Outcome, Update};
-use thermocline_shard::program::{change_of, checked_code, entry_of};
-use thermocline_structures::{DeadlineRules, Entry, Kind, Records, head_of, is_dynamic, only_deletes};
+use thermocline_shard::program::{change_of, checked_code, entry_of, staging_request};
+use thermocline_structures::{DeadlineRules, Entry, Kind, Records, head_of, is_dynamic, is_sweep_marker, only_deletes};
 
 use super::elements::ElementCache;
 use crate::visibility::is_stub;
@@ -34,10 +34,12 @@ pub(super) struct Heads {
     pub(super) boundaries: Vec<Bytes>,
     pub(super) now_ms: u64,
     pub(super) deadline_rules: Option<DeadlineRules>,
+    /// The limit on the memory of the transaction's locks.
+    pub(super) transaction_bytes: usize,
 }
 
 pub(super) struct Evaluated {
-    /// For the first programs, at least one: the reply, or the stubs that must be recalled first.
+    /// For the first programs, at least one: the reply, the stubs that must be recalled first, or a request to stage.
     pub(super) outcomes: Vec<Outcome>,
     /// Their changes, with one step for each program, on the condition that the heads which they used are unchanged.
     pub(super) update: Update,
@@ -82,6 +84,16 @@ pub(super) trait Source {
     /// Whether further scripts should be left to the next transaction. Steps do not measure their work.
     fn is_late(&self) -> bool {
         false
+    }
+
+    /// An unused generation, if the heads are locked and it can [`stage`](Self::stage).
+    fn new_generation(&self) -> Option<u64> {
+        None
+    }
+
+    /// See [`Records::stage`].
+    fn stage(&mut self, _elements: Vec<(Bytes, Bytes)>) -> Result<(), Self::Error> {
+        Ok(())
     }
 }
 
@@ -150,6 +162,11 @@ impl Heads {
                     outcomes.push(self.stubs_among(&program.keys, &stub));
                     continue;
                 }
+                Err(Interruption::Staging(key)) => {
+                    outcomes.push(staging_request(&key));
+                    undeclared.extend(self.position(&key).is_none().then_some(key));
+                    continue;
+                }
             };
             let only_shrinks =
                 is_dynamic && effects.changes.iter().all(|(key, entry)| view.needs_no_space(key, entry.as_ref()));
@@ -201,6 +218,7 @@ impl Heads {
 
 enum Interruption<E> {
     Stub(DetailedRecord),
+    Staging(Bytes),
     Source(E),
 }
 
@@ -239,7 +257,7 @@ impl<E: Source> View<'_, E> {
 
     /// Whether a change is a deletion, only sets an expiry, or rewrites the head of a collection without growing it.
     fn needs_no_space(&self, key: &[u8], entry: Option<&Entry>) -> bool {
-        let Some(entry) = entry else { return true };
+        let Some(entry) = entry.filter(|_| !is_sweep_marker(key)) else { return true };
         let declared = self.heads.position(key).map(|position| &self.heads.records[position]);
         let Some(Some(stored)) = declared.or_else(|| self.discovered.get(key)) else { return false };
         entry.value == stored.value || (entry.kind == Kind::Collection && entry.value.len() <= stored.value.len())
@@ -308,6 +326,22 @@ impl<E: Source> Records for View<'_, E> {
             Some(_) => !self.heads.boundaries.iter().any(separates),
             None => !self.source.shard_end(head).as_ref().is_some_and(separates),
         }
+    }
+
+    /// Every key that the program has read must be locked first, because a conflict would waste the work.
+    fn begin_staging(&mut self, key: &[u8]) -> Result<Option<u64>, Self::Error> {
+        let is_locked = self.heads.position(key).is_some() && self.discovered.is_empty();
+        let generation = self.source.new_generation().filter(|_| is_locked);
+        generation.map(Some).ok_or_else(|| Interruption::Staging(Bytes::copy_from_slice(key)))
+    }
+
+    fn stage(&mut self, elements: Vec<(Bytes, Bytes)>) -> Result<(), Self::Error> {
+        self.source.stage(elements).map_err(Interruption::Source)
+    }
+
+    /// The earlier programs of a group, and the locks of unchanged keys, need a part too.
+    fn transaction_bytes(&self) -> Option<usize> {
+        Some(self.heads.transaction_bytes / 4 * 3)
     }
 }
 

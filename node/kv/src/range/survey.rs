@@ -9,11 +9,12 @@ use thermocline_shard::host::{Consistency, Resident};
 use thermocline_shard::operation::{detailed, is_expired};
 use thermocline_shard::program::entry_of;
 use thermocline_structures::field_expiry::{Deadlines, key_expiry};
+use thermocline_structures::portable::Head;
 use thermocline_structures::{Entry, generation_prefix, head_of, is_orphan};
 use tokio::time::{Duration, Instant};
 
 use super::{RangeReader, confirmed};
-use crate::Result;
+use crate::{ErrorKind, Result};
 
 /// The weight that one survey reads. A record weighs 1, and 1 more for each KiB.
 pub const SWEEP_WEIGHT: u64 = 4096;
@@ -31,6 +32,8 @@ pub struct Survey {
     pub emptied_hashes: BTreeMap<Bytes, u64>,
     /// The live hashes with expired fields.
     pub due_hashes: Vec<Bytes>,
+    /// The trimmed elements of live generations, until they join the orphans.
+    trimmed: Garbage,
     /// The collections with live elements.
     pub heads: Vec<Bytes>,
     /// The first key that was not read, if the range has one.
@@ -72,9 +75,16 @@ impl RangeReader {
         if !survey.orphans.is_empty() {
             // The snapshot may have had half of a restore's entry, with elements but not their head. This read waits for the rest.
             let orphans = std::mem::take(&mut survey.orphans);
-            let check = |_, _| self.bulk(move |engine| still_orphans(engine, orphans));
+            let check = |_, _| async move {
+                // Before the snapshot: a transaction may finish at any time.
+                if orphans.iter().filter_map(|(key, _)| head_of(key)).any(|head| resident.ledger().is_staging(head)) {
+                    return Err(ErrorKind::Unavailable.error("a command is rewriting a collection in the range"));
+                }
+                self.bulk(move |engine| still_orphans(engine, orphans)).await
+            };
             survey.orphans = confirmed(resident, locked, consistency, check).await?;
         }
+        survey.orphans.append(&mut survey.trimmed);
         Ok(survey)
     }
 }
@@ -103,9 +113,17 @@ impl Survey {
                 survey.orphans.push((key, record.version));
                 continue;
             }
+            let bounds = head.and_then(|head| Head::parse(head.value.clone()));
+            if bounds.as_ref().is_some_and(|bounds| bounds.trimmed_until(&key, &record.value).is_some()) {
+                survey.trimmed.push((key, record.version));
+                continue;
+            }
             survey.add_collection(key.slice_ref(head_key), head.map_or(0, |head| head.expires_at_ms));
             let generation = generation_prefix(&key).map_or_else(|| KeyRange::single(&key), KeyRange::prefix);
-            let Some(next) = generation.end().filter(|next| range.contains(next)) else { break };
+            let trimmed = bounds.and_then(|bounds| bounds.next_trimmed(&key));
+            let Some(next) = trimmed.as_deref().or_else(|| generation.end()).filter(|next| range.contains(next)) else {
+                break;
+            };
             scan = snapshot.peek_scan(&range.from_key(next), ScanOptions::default());
         }
         Ok(Self { read_time: started.elapsed(), ..survey })

@@ -190,8 +190,12 @@ impl TypedPages {
         page: &mut TypedPage,
     ) -> Result<Option<Unfinished>, EngineError> {
         let (mut part, has_deadlines) = (collection.part.clone(), collection.head.has_deadlines());
-        for found in self.snapshot.peek_scan(&collection.rest, unlimited()) {
-            let (key, record) = found?;
+        let mut scan = self.snapshot.peek_scan(&collection.rest, unlimited());
+        while let Some((key, record)) = scan.next().transpose()? {
+            if let Some(next) = collection.head.trimmed_until(&key, &record.value) {
+                scan = self.snapshot.peek_scan(&collection.rest.from_key(&next), unlimited());
+                continue;
+            }
             if page.is_full() && (has_deadlines || !part.elements.is_empty()) {
                 (part.more, collection.rest) = (true, collection.rest.from_key(&key));
                 break;

@@ -14,7 +14,7 @@ use thermocline_shard::operation::{self, Kind, Obstacle, Operation, Outcome, blo
 use super::{Replicas, Served};
 use crate::byte_bound::HeldBytes;
 use crate::evaluator::EvaluationError;
-use crate::{Api, Context, ErrorKind, Result, deadlines, limits, throttle, tick};
+use crate::{Api, Context, ErrorKind, KvError, Result, deadlines, limits, throttle, tick};
 
 /// How often a throttled write checks that its replica still leads.
 const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
@@ -32,7 +32,8 @@ impl Replicas {
         };
         let put_bytes = operation.kind.as_ref().and_then(operation::put_bytes);
         let proposal = Operation { epoch: epoch.0, attempt: context.attempt, ..operation.clone() };
-        let served = Box::pin(self.propose(context, &resident, keys.start(), proposal, put_bytes)).await?;
+        let served = Box::pin(self.propose(context, &resident, keys.start(), proposal, put_bytes)).await;
+        let served = served.map_err(|error| unless_staging(error, &resident, operation))?;
         if matches!(served, Served::Here(_)) && put_bytes.is_some() {
             let count = |keys: &mut dyn Iterator<Item = &[u8]>| self.node.count(resident.shard(), true, context, keys);
             match &operation.kind {
@@ -174,4 +175,13 @@ impl Replicas {
             Ok(outcome)
         }
     }
+}
+
+/// Staging can outlast the retries of a locked key. Callers retry an overload for longer, and its message names the cause.
+fn unless_staging(error: KvError, resident: &Resident<Engine>, operation: &Operation) -> KvError {
+    if error.had_no_effect() && operation.kind.as_ref().is_some_and(|kind| resident.ledger().waits_for_staging(kind)) {
+        return ErrorKind::Overloaded
+            .error("a long command is rewriting one of the keys; nothing was written, retry later");
+    }
+    error
 }

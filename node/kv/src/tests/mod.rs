@@ -4,6 +4,7 @@ mod cluster;
 mod eviction;
 mod reads;
 mod scripts;
+mod staging;
 
 use bytes::Bytes;
 use thermocline_proto::replica::v1 as wire;
@@ -14,7 +15,8 @@ use crate::{Isolation, Store};
 
 /// Runs a command. Returns its RESP2 reply with spaces for line ends, or its refusal.
 async fn call(store: &Store, words: &[&str]) -> String {
-    let mut program = Program::with_options(Protocol::Resp2, 1, 0, &Options { scale: 2, ..Options::default() });
+    let mut program =
+        Program::with_options(Protocol::Resp2, 1, 0, &Options { scale: 2, is_v3: true, ..Options::default() });
     program.push(&words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect::<Vec<_>>());
     let (keys, code) = program.into_parts();
     let output = Output::decode(

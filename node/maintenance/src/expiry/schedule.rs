@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use thermocline_engine::{Attributes, KeyRange, RecordType, WriteObserver};
 use thermocline_structures::field_expiry::Deadlines;
-use thermocline_structures::{elements_end, head_of};
+use thermocline_structures::{elements_end, head_of, is_sweep_marker};
 
 use super::segment::{NEVER, SWEEP_WEIGHT, Segment};
 
@@ -120,6 +120,9 @@ impl WriteObserver for Schedule {
         let is_element = attributes.record_type == RecordType::Element;
         if is_element && let Some(head) = head_of(key) {
             self.watch(head);
+            if is_sweep_marker(key) {
+                self.state.lock().sweep_elements(head);
+            }
         }
         if attributes.expires_at_ms == 0 && !self.has_heads.load(Ordering::Relaxed) {
             return;
@@ -161,14 +164,18 @@ impl State {
         let now_ms = self.now_ms;
         if attributes.record_type != RecordType::Collection {
             self.heads.remove(&hash(key));
-            let elements = KeyRange::all().from_key(key).until_key(&elements_end(key));
-            self.overlapping(&elements).for_each(|(_, segment)| segment.sweep_by(0));
+            self.sweep_elements(key);
         } else if let Some(segment) = self.containing(key) {
             segment.note_write(now_ms);
             if attributes.expires_at_ms != 0 {
                 segment.sweep_by(attributes.expires_at_ms);
             }
         }
+    }
+
+    fn sweep_elements(&mut self, head: &[u8]) {
+        let elements = KeyRange::all().from_key(head).until_key(&elements_end(head));
+        self.overlapping(&elements).for_each(|(_, segment)| segment.sweep_by(0));
     }
 
     fn containing(&mut self, key: &[u8]) -> Option<&mut Segment> {

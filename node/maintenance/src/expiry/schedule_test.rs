@@ -1,7 +1,8 @@
 //! Which segments the schedule sweeps, and when.
 
-use thermocline_engine::{Attributes, KeyRange, WriteObserver};
+use thermocline_engine::{Attributes, KeyRange, RecordType, WriteObserver};
 use thermocline_shard::ShardId;
+use thermocline_structures::elements_start;
 
 use super::passes::Passes;
 use super::schedule::Schedule;
@@ -64,6 +65,14 @@ fn an_overwritten_collection_and_an_installed_range_are_due_at_once() {
     schedule.written(b"h", Attributes::NONE);
     schedule.replaced(&range("x", "y"));
     assert_eq!([0, 0, 0].map(|now| schedule.claim(&ALL, now)), [Some(range("g", "p")), Some(range("p", "")), None]);
+}
+
+#[test]
+fn a_sweep_marker_makes_its_collection_due_at_once() {
+    let (schedule, element) = (swept(), Attributes { record_type: RecordType::Element, ..Attributes::NONE });
+    schedule.written(&[&elements_start(b"a")[..], &[0; 9]].concat(), element);
+    schedule.written(&[&elements_start(b"h")[..], &[0; 8]].concat(), element);
+    assert_eq!([0, 0].map(|now| schedule.claim(&ALL, now)), [Some(range("g", "p")), None]);
 }
 
 #[test]

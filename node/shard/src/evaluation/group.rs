@@ -13,7 +13,7 @@ use thermocline_structures::Output;
 
 use super::{Cause, Evaluation, Overlay, conditions, evaluate};
 use crate::operation::{Kind, Operation, Outcome, expires_at, has_session, is_dynamic, unevaluated};
-use crate::program::{RecordSource, foreign_key};
+use crate::program::{RecordSource, foreign_key, staging_key};
 use crate::session::receipt::{self, EXPIRED};
 
 /// The effects of a group share one log entry. It ends at this many operations, bytes of effects and replies, or program steps.
@@ -50,9 +50,9 @@ pub(crate) struct Evaluated {
 }
 
 impl Evaluated {
-    /// Whether the operation has stopped at a key of another shard. Its effect is empty, and must not be proposed.
-    pub(crate) fn spans_shards(&self) -> bool {
-        self.reply.as_ref().and_then(foreign_key).is_some()
+    /// Whether the operation has stopped at a key of another shard, or to stage. Its effect is empty, and must not be proposed.
+    pub(crate) fn needs_coordinator(&self) -> bool {
+        self.reply.as_ref().is_some_and(|reply| foreign_key(reply).is_some() || staging_key(reply).is_some())
     }
 }
 
@@ -95,7 +95,7 @@ impl Context<'_> {
             let evaluation = evaluate(kind, self.range, self.now_ms, &source)?;
             steps += evaluation.steps;
             let evaluated = self.effect_of(operation, evaluation, source.next_ms.get(), follows);
-            follows |= !evaluated.spans_shards();
+            follows |= !evaluated.needs_coordinator();
             bytes += evaluated.bytes;
             all.push(evaluated);
             if is_dynamic(kind) && is_late() {

@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use self::script_ranges::ScriptRanges;
 pub(crate) use self::state::{LedgerState, is_ledger_record};
 use self::watches::Watches;
-use crate::operation::{Kind, Outcome};
+use crate::operation::{Kind, Outcome, extent, is_expired};
 
 /// The entries whose outcomes wait for their proposer. A proposer has fewer in flight.
 const KEPT_ENTRIES: usize = 8;
@@ -39,10 +39,26 @@ pub(crate) fn bounds(range: &KeyRange) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (Bound::Included(range.start()), range.end().map_or(Bound::Unbounded, Bound::Excluded))
 }
 
+/// The version of a lock that reads must wait for.
+fn blocking_version(lock: &wire::Lock) -> Option<u64> {
+    (lock.renewal.is_none() || lock.change.is_some()).then_some(lock.version)
+}
+
+/// The clock for a read that passes these locks. `None` if it would hide a record that their transaction has read.
+fn readable_clock<'a>(state: &LedgerState, locks: impl Iterator<Item = &'a wire::Lock>) -> Option<u64> {
+    let clock_ms = state.header.clock_ms;
+    locks.filter_map(|lock| lock.renewal).all(|one| !is_expired(one.readable_until_ms, clock_ms)).then_some(clock_ms)
+}
+
 /// A transaction that has left something in a shard.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Unfinished {
-    Locks { keys: KeyRange, timeout: Duration },
+    /// `renewal` is the version of their latest renewal, or 0.
+    Locks {
+        keys: KeyRange,
+        timeout: Duration,
+        renewal: u64,
+    },
     Decided(wire::Decision),
 }
 
@@ -108,10 +124,11 @@ impl Ledger {
                 single = single.hull(&KeyRange::single(&thermocline_structures::elements_end(key)));
             }
             let known = all.entry(transaction_key(lock.transaction.as_ref()));
-            if let Unfinished::Locks { keys, .. } =
-                known.or_insert_with(|| Unfinished::Locks { keys: single.clone(), timeout })
+            if let Unfinished::Locks { keys, renewal, .. } =
+                known.or_insert_with(|| Unfinished::Locks { keys: single.clone(), timeout, renewal: 0 })
             {
                 *keys = keys.hull(&single);
+                *renewal = lock.renewal.map_or(0, |latest| latest.version).max(*renewal);
             }
         }
         all.extend(state.decisions().map(|(key, decision)| (key.clone(), Unfinished::Decided(decision.clone()))));
@@ -119,23 +136,24 @@ impl Ledger {
     }
 
     /// Waits for the transactions that hold locks in `range` now: they may have committed in another shard, or depend on a record
-    /// that has expired since.
+    /// that has expired since. A [renewed](crate::transaction::Lease) lock needs no wait.
     /// Returns the clock, or `None` if they outlast `timeout` or the shard has lost a part of the range.
     pub(crate) async fn readable(&self, range: &KeyRange, timeout: Duration) -> Option<u64> {
-        let version = |(_, lock): (&Bytes, &wire::Lock)| lock.version;
-        let newest = self.published.read().0.locks_in(range).map(version).max();
+        let version = |(_, lock): (&Bytes, &wire::Lock)| blocking_version(lock);
+        let newest = self.published.read().0.locks_in(range).filter_map(version).max();
         if let Some(newest) = newest {
-            let is_finished = |state: &LedgerState| state.locks_in(range).map(version).all(|one| one > newest);
+            let is_finished = |state: &LedgerState| state.locks_in(range).filter_map(version).all(|one| one > newest);
             Box::pin(tokio::time::timeout(timeout, self.wait_until(is_finished))).await.ok()?;
         }
         let (state, owned) = &*self.published.read();
-        owned.as_ref().is_none_or(|owned| owned.covers(range)).then_some(state.header.clock_ms)
+        let is_owned = owned.as_ref().is_none_or(|owned| owned.covers(range));
+        readable_clock(state, state.locks_in(range).map(|(_, lock)| lock)).filter(|_| is_owned)
     }
 
     /// As [`readable`](Self::readable), for single keys.
     pub(crate) async fn keys_readable(&self, keys: &[Bytes], timeout: Duration) -> Option<u64> {
         fn versions(state: &LedgerState, keys: &[Bytes]) -> impl Iterator<Item = u64> {
-            keys.iter().filter_map(|key| state.lock_of(key)).map(|lock| lock.version)
+            keys.iter().filter_map(|key| state.lock_of(key)).filter_map(blocking_version)
         }
         let newest = versions(&self.published.read().0, keys).max();
         if let Some(newest) = newest {
@@ -143,7 +161,8 @@ impl Ledger {
             Box::pin(tokio::time::timeout(timeout, self.wait_until(is_finished))).await.ok()?;
         }
         let (state, owned) = &*self.published.read();
-        owned.as_ref().is_none_or(|owned| keys.iter().all(|key| owned.contains(key))).then_some(state.header.clock_ms)
+        let is_owned = owned.as_ref().is_none_or(|owned| keys.iter().all(|key| owned.contains(key)));
+        readable_clock(state, keys.iter().filter_map(|key| state.lock_of(key))).filter(|_| is_owned)
     }
 
     /// The clock, if the shard has all of these keys and none is locked.
@@ -157,6 +176,19 @@ impl Ledger {
     /// Whether an operation has to wait for another transaction.
     pub(crate) fn blocks(&self, kind: &Kind) -> bool {
         self.published.read().0.blocks(kind)
+    }
+
+    /// Whether an operation has to wait for a transaction that stages elements, which may take minutes.
+    #[doc(hidden)]
+    pub fn waits_for_staging(&self, kind: &Kind) -> bool {
+        let state = &self.published.read().0;
+        state.blocks(kind) && extent(kind).is_some_and(|keys| state.has_renewed_lock(&keys))
+    }
+
+    /// Whether a transaction may have staged elements for this head. They look like orphans until it has finished.
+    #[doc(hidden)]
+    pub fn is_staging(&self, head: &[u8]) -> bool {
+        self.published.read().0.lock_of(head).is_some_and(|lock| lock.renewal.is_some())
     }
 
     pub(crate) fn is_locked(&self, key: &[u8]) -> bool {

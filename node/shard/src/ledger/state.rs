@@ -10,6 +10,7 @@ use bytes::Bytes;
 use prost::Message;
 use thermocline_engine::{CallerRecord, KeyRange};
 use thermocline_proto::replica::v1 as wire;
+use thermocline_structures::split_point;
 
 use super::{TransactionKey, bounds, transaction_key};
 use crate::operation::{Kind, keys_of, locked_by, range_of};
@@ -107,6 +108,12 @@ impl LedgerState {
         self.locks.range::<[u8], _>(bounds(range)).map(|(key, shared)| (key, &*shared.lock))
     }
 
+    /// Whether a key in the range has a renewed lock, or a key whose elements may be in it.
+    pub(crate) fn has_renewed_lock(&self, range: &KeyRange) -> bool {
+        let with_heads = range.hull(&KeyRange::single(split_point(range.start())));
+        self.locks_in(&with_heads).any(|(_, lock)| lock.renewal.is_some())
+    }
+
     /// Whether an operation has to wait for another transaction.
     pub(crate) fn blocks(&self, kind: &Kind) -> bool {
         let is_locked = |key: &Bytes| self.locks.contains_key(key);
@@ -118,7 +125,8 @@ impl LedgerState {
             Kind::Resolve(wire::Resolve { key, attempt }) => {
                 self.lock_of(key).is_some_and(|lock| lock.receipts.iter().any(|staged| staged.attempt == *attempt))
             }
-            Kind::DeleteRange(span) => range_of(span).is_some_and(|range| self.locks_in(&range).next().is_some()),
+            Kind::DeleteRange(span) => range_of(span)
+                .is_some_and(|range| self.locks_in(&range).next().is_some() || self.has_renewed_lock(&range)),
             Kind::Prepare(prepare) => {
                 let is_foreign = |lock: &wire::Lock| lock.transaction != prepare.transaction;
                 locked_by(prepare).filter_map(|key| self.lock_of(key)).any(is_foreign)

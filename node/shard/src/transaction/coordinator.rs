@@ -9,7 +9,7 @@ use thermocline_proto::replica::v1::{self as wire, PrepareMode};
 use thermocline_proto::v1;
 
 use super::part::Part;
-use super::{CONCURRENCY, Failure, Shards, complete, finish, insist};
+use super::{CONCURRENCY, Failure, Lease, Shards, complete, finish, insist};
 use crate::operation::{self, Change, Kind, Obstacle, Operation, Outcome, Update, blocked};
 use crate::session::RequestId;
 
@@ -153,6 +153,13 @@ impl Transaction {
         conditions: Vec<v1::Condition>,
     ) -> Prepared<S> {
         self.prepare_all(shards, Part::new(Update { conditions, changes: Vec::new() }, keys), PrepareMode::Yield).await
+    }
+
+    /// Begins long work after [`lock`](Self::lock). No later write can overtake it, so it outlives its callers: one that times out
+    /// and retries would otherwise never see it end. `readable_until_ms` is the first expiry among the locked records, or 0.
+    pub fn lease(&mut self, readable_until_ms: u64) -> Lease {
+        self.callers.clear();
+        Lease { transaction: self.decision.transaction.clone(), readable_until_ms }
     }
 
     /// Stages changes to the locked keys and to their elements. `keys` must be all locked keys.

@@ -12,6 +12,7 @@
 //! any step.
 
 mod coordinator;
+mod lease;
 mod part;
 mod resolver;
 
@@ -23,6 +24,8 @@ use thermocline_proto::replica::v1 as wire;
 pub use self::coordinator::commit;
 #[doc(hidden)]
 pub use self::coordinator::{LOCK_TIMEOUTS_MS, Order, Transaction};
+#[doc(hidden)]
+pub use self::lease::Lease;
 pub use self::resolver::Resolver;
 use crate::operation::{self, Kind, Operation, Outcome, range_of, span_of};
 

@@ -26,8 +26,8 @@ type Leftover = (ShardId, TransactionKey);
 /// Watches the shards that one node leads.
 #[derive(Debug, Default)]
 pub struct Resolver {
-    /// When each leftover was first seen. `None` while it is being resolved.
-    seen: BTreeMap<Leftover, Option<Instant>>,
+    /// The latest renewal of each leftover, and when that was first seen. `None` while it is being resolved.
+    seen: BTreeMap<Leftover, (u64, Option<Instant>)>,
 }
 
 impl Resolver {
@@ -52,11 +52,15 @@ impl Resolver {
         self.seen.retain(|leftover, _| current.contains_key(leftover));
         let now = Instant::now();
         let overdue = current.into_iter().filter(|(leftover, state)| {
-            let timeout = match state {
-                Unfinished::Locks { timeout, .. } => *timeout,
-                Unfinished::Decided(_) => FINISH_TIMEOUT,
+            let (timeout, renewal) = match state {
+                Unfinished::Locks { timeout, renewal, .. } => (*timeout, *renewal),
+                Unfinished::Decided(_) => (FINISH_TIMEOUT, 0),
             };
-            self.seen.entry(leftover.clone()).or_insert(Some(now)).take_if(|seen| now - *seen >= timeout).is_some()
+            let (known, seen) = self.seen.entry(leftover.clone()).or_insert((renewal, Some(now)));
+            if std::mem::replace(known, renewal) != renewal {
+                *seen = seen.and(Some(now));
+            }
+            seen.take_if(|seen| now - *seen >= timeout).is_some()
         });
         overdue.take(limit).collect()
     }

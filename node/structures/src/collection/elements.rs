@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::runs::MAX_RUN_BYTES;
-use super::{Collection, Item, decode_items, encode_items};
+use super::{Collection, Item, Window, decode_items, encode_items};
 use crate::error::{Error, Result, ensure};
 use crate::layout::{ELEMENT_OVERHEAD_BYTES, element_key};
 use crate::transaction::Transaction;
@@ -26,6 +26,9 @@ impl Collection {
     }
 
     pub(super) fn get_element(&self, tx: &mut Transaction<'_>, subkey: &[u8]) -> Result<Option<Bytes>> {
+        if self.header.is_trimmed(subkey) {
+            return Ok(None);
+        }
         if self.header.packed {
             return self.get_packed(tx, subkey);
         }
@@ -57,7 +60,7 @@ impl Collection {
 
     pub(super) fn set_record(&self, tx: &mut Transaction<'_>, subkey: &[u8], value: Option<Bytes>) -> Result<()> {
         let key = self.element_key(subkey);
-        ensure(tx.owns(&key), Error::limit("ERR a shard boundary divides this collection; merge the two shards"))?;
+        ensure(tx.owns(&key), Error::DIVIDED_COLLECTION)?;
         let Some(value) = value else { return tx.delete_record(&key) };
         tx.put_record(&key, Entry::new(Kind::Element, value, 0))
     }
@@ -98,13 +101,28 @@ impl Collection {
         subkeys: Range<&[u8]>,
         reverse: bool,
         expected: usize,
-        visit: impl FnMut(&mut Transaction<'_>, Bytes, Bytes) -> Result<bool>,
+        mut visit: impl FnMut(&mut Transaction<'_>, Bytes, Bytes) -> Result<bool>,
     ) -> Result<()> {
-        if self.header.packed {
-            self.walk_packed(tx, subkeys, reverse, expected, visit)
-        } else {
-            self.walk_records(tx, subkeys, reverse, expected, visit)
+        let mut walk = |tx: &mut Transaction<'_>, subkeys: Range<&[u8]>| -> Result<bool> {
+            let mut more = true;
+            let visit =
+                |tx: &mut Transaction<'_>, subkey, value| visit(tx, subkey, value).inspect(|wanted| more = *wanted);
+            if self.header.packed {
+                self.walk_packed(tx, subkeys, reverse, expected, visit)?;
+            } else {
+                self.walk_records(tx, subkeys, reverse, expected, visit)?;
+            }
+            Ok(more)
+        };
+        if !self.header.trimmed {
+            return walk(tx, subkeys).map(drop);
         }
+        for part in (Window { reverse, ..Window::ALL }).apply(self.header.untrimmed(subkeys)) {
+            if !walk(tx, &part.start[..]..&part.end[..])? {
+                break;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn walk_records(

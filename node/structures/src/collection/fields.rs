@@ -38,7 +38,7 @@ pub(super) struct Expiry {
 }
 
 /// An item whose value starts with the deadline.
-fn stamped(name: &Bytes, value: &[u8], at_ms: u64) -> Item {
+pub(super) fn stamped(name: &Bytes, value: &[u8], at_ms: u64) -> Item {
     (name.clone(), [&at_ms.to_be_bytes(), value].concat().into())
 }
 

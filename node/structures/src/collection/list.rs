@@ -13,12 +13,14 @@ use crate::transaction::Transaction;
 
 pub(super) const TAG: u8 = b'l';
 /// The first page of a search, which often ends near its start.
-const SEARCH_PAGE: usize = 16;
+pub(super) const SEARCH_PAGE: usize = 16;
 /// The approximate size of a change without its value.
 const DELETION_BYTES: usize = 100;
+/// A trim reads and stores the rest of a list only up to this size.
+const SMALL_REST_BYTES: usize = 1 << 20;
 
 impl Collection {
-    fn subkey_at(&self, index: usize) -> [u8; 9] {
+    pub(super) fn subkey_at(&self, index: usize) -> [u8; 9] {
         numbered(TAG, self.header.first + index as u64)
     }
 
@@ -78,6 +80,11 @@ impl Collection {
             self.inline.splice(range, new.into_iter().map(bare));
         } else if new_len == old_len {
             self.write_from(tx, range.start, new)?;
+        } else if new.is_empty() && (range.start == 0 || range.end == old_len) && self.trims_by_bounds(tx, range.len())
+        {
+            self.bound_list(tx, if range.start == 0 { range.end..old_len } else { 0..range.start })?;
+        } else if !self.can_shift(tx, &range, 0, old_len.saturating_sub(new_len))? {
+            self.rebuild(tx, range, &new, new_len, &|_| false)?;
         } else if range.start < old_len - range.end {
             let front = self.slice(tx, 0..range.start)?;
             self.erase(tx, 0..old_len.saturating_sub(new_len))?;
@@ -92,8 +99,14 @@ impl Collection {
         Ok(())
     }
 
-    /// Keeps only `range`. Rewrites it as a new generation if that is cheaper than deleting the rest.
+    /// Keeps only `range`, without deleting the rest one by one if that is long.
     pub(crate) fn trim(&mut self, tx: &mut Transaction<'_>, range: Range<usize>) -> Result<()> {
+        if self.trims_by_bounds(tx, self.len().saturating_sub(range.len())) {
+            if range.len() > MAX_INLINE_ELEMENTS || range.len() * self.header.largest as usize > SMALL_REST_BYTES {
+                return self.bound_list(tx, range);
+            }
+            self.request_sweep(tx)?;
+        }
         if range.len() > MAX_INLINE_ELEMENTS && self.prefers_rewrite(tx, self.len().saturating_sub(range.len())) {
             let kept = self.subkey_at(range.start).to_vec()..self.subkey_at(range.end).to_vec();
             self.header.first += range.start as u64;

@@ -29,7 +29,7 @@ pub(super) fn bucket_of(name: &[u8]) -> u64 {
     hash(name) >> HASH_SHIFT
 }
 
-fn subkey(name: &[u8]) -> [u8; 9] {
+pub(super) fn subkey(name: &[u8]) -> [u8; 9] {
     numbered(TAG, bucket_of(name))
 }
 
@@ -111,6 +111,7 @@ impl Collection {
         tx: &mut Transaction<'_>,
         names: impl IntoIterator<Item = &'a Bytes> + Clone,
     ) -> Result<usize> {
+        self.unpack_for(tx, names.clone().into_iter().size_hint().0)?;
         self.prefetch(tx, names.clone())?;
         let mut removed = 0;
         if self.has_deadlines() {

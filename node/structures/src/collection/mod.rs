@@ -3,18 +3,25 @@
 //! This module hides the representation from the commands. [`members`] gives access by name, [`sorted`] by score and
 //! rank, [`list`] by index, [`ordered`] by ranges of names, and [`fields`] with deadlines.
 
+mod builder;
+#[cfg(test)]
+mod bulk_tests;
 mod elements;
 mod fields;
 mod list;
+mod list_edits;
+mod load;
 mod members;
 mod ordered;
 mod packed;
 mod rewrite;
 mod runs;
 mod sorted;
+mod sorted_removal;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod trimmed;
 
 use std::cell::RefCell;
 

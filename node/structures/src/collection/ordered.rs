@@ -13,7 +13,7 @@ pub(super) const TAG: u8 = b'x';
 pub(crate) const MAX_NAME_BYTES: usize = 1024;
 pub(super) const ALL_NAMES: Range<&[u8]> = &[]..&[u8::MAX];
 
-fn subkey(name: &[u8]) -> Vec<u8> {
+pub(super) fn subkey(name: &[u8]) -> Vec<u8> {
     [&[TAG], name].concat()
 }
 
@@ -44,6 +44,9 @@ impl Collection {
         existed: bool,
     ) -> Result<()> {
         check_name(name)?;
+        if self.header.trimmed {
+            self.untrim(tx, &subkey(name))?;
+        }
         self.changed = true;
         self.header.len = (self.len() + usize::from(value.is_some())).saturating_sub(usize::from(existed));
         if !self.is_inline() {
@@ -73,6 +76,20 @@ impl Collection {
         })?;
         ensure(doomed.len() == count, Error::CORRUPT)?;
         doomed.iter().rev().try_for_each(|name| self.set_item(tx, name, None, true))
+    }
+
+    /// Removes the `count` items that are `doomed` by rewriting the others, if that is better than deleting them. Returns whether it did.
+    pub(crate) fn try_rewrite_without(
+        &mut self,
+        tx: &mut Transaction<'_>,
+        count: usize,
+        doomed: impl Fn(Item) -> bool,
+    ) -> Result<bool> {
+        if !(tx.is_v3() && self.prefers_rewrite(tx, count)) {
+            return Ok(false);
+        }
+        let filter = |subkey: &Bytes, value: Bytes| Ok((!doomed((subkey.slice(1..), value.clone()))).then_some(value));
+        self.rewrite(tx, self.len().saturating_sub(count), self.all_subkeys(), filter).map(|()| true)
     }
 
     /// Calls `visit` with the items in a range of names, until it returns `false`. It is `expected` to take so many.

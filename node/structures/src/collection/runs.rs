@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::wire::take_len;
 
 /// The size at which runs are cut.
-const RUN_BYTES: usize = 4 << 10;
+pub(super) const RUN_BYTES: usize = 4 << 10;
 /// A run may grow to this size, so that adding to a full one does not split off a tiny one.
 pub(super) const MAX_RUN_BYTES: usize = RUN_BYTES * 3 / 2;
 

@@ -14,7 +14,7 @@ use crate::wire::leading_u64;
 
 pub(super) const TAG: u8 = b's';
 /// An index key has at most this much of a member. Longer members are stored whole in a bucket under that key.
-const PREFIX_BYTES: usize = 1024;
+pub(super) const PREFIX_BYTES: usize = 1024;
 /// The longest subkey of any collection, plus the byte that makes it an exclusive scan bound.
 pub(super) const MAX_SUBKEY_BYTES: usize = 9 + PREFIX_BYTES + 1;
 const SIGN: u64 = 1 << 63;
@@ -36,6 +36,11 @@ impl Score {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
         leading_u64(bytes).map(Self).ok_or(Error::CORRUPT)
+    }
+
+    /// The lowest and the highest encoded score, including this one.
+    pub(super) fn widen(self, (lowest, highest): (u64, u64)) -> (u64, u64) {
+        (lowest.min(self.0), highest.max(self.0))
     }
 
     pub(crate) fn encode(self) -> Bytes {
@@ -68,7 +73,13 @@ impl Position {
         (self.member, self.score.encode())
     }
 
-    fn subkey(&self) -> Vec<u8> {
+    /// The value of its index element, if no other member shares that.
+    pub(super) fn sole_index_value(&self) -> Bytes {
+        let long = (self.member.len() >= PREFIX_BYTES).then(|| (self.member.clone(), Bytes::new()));
+        encode_items(Vec::new(), long.as_slice())
+    }
+
+    pub(super) fn subkey(&self) -> Vec<u8> {
         [&numbered(TAG, self.score.0), self.member.get(..PREFIX_BYTES).unwrap_or(&self.member)].concat()
     }
 }
@@ -148,32 +159,37 @@ impl Collection {
         ranks: Range<usize>,
         reverse: bool,
     ) -> Result<Vec<Position>> {
-        let beyond = self.len().saturating_sub(ranks.end);
-        let from_far_end = beyond < ranks.start;
-        let window = Window { reverse: reverse != from_far_end, skip: beyond.min(ranks.start), take: ranks.len() };
+        let window = self.rank_window(ranks, reverse);
         tx.check_budget(window.skip + window.take)?;
         let mut found = self.between(tx, &(Position::MIN..Position::MAX), window)?;
-        if from_far_end {
+        if window.reverse != reverse {
             found.reverse();
         }
         Ok(found)
     }
 
-    /// Removes existing members, given in ascending order.
+    /// The window of the whole set that reaches these ranks from the nearer end.
+    pub(super) fn rank_window(&self, ranks: Range<usize>, reverse: bool) -> Window {
+        let beyond = self.len().saturating_sub(ranks.end);
+        Window { reverse: reverse != (beyond < ranks.start), skip: beyond.min(ranks.start), take: ranks.len() }
+    }
+
+    /// Removes existing members, given in ascending order. Version 3 has [`remove_between`](Self::remove_between) instead.
     pub(crate) fn remove_positions(&mut self, tx: &mut Transaction<'_>, doomed: &[Position]) -> Result<()> {
         if !self.prefers_rewrite(tx, doomed.len()) {
             return self.remove(tx, doomed.iter().map(|position| &position.member)).map(drop);
         }
         self.scores_stale = (true, true);
         let len = self.len().saturating_sub(doomed.len());
-        self.rewrite(tx, len, self.all_subkeys(), |subkey, value| without(doomed, subkey, value))
+        let stays = |position: &Position| doomed.binary_search(position).is_err();
+        self.rewrite(tx, len, self.all_subkeys(), |subkey, value| without(stays, subkey, value))
     }
 
     fn extent(&self) -> Range<Position> {
         Position::before(Score(self.header.scores.0))..Position::after(Score(self.header.scores.1))
     }
 
-    fn visit(
+    pub(super) fn visit(
         &self,
         tx: &mut Transaction<'_>,
         range: &Range<Position>,
@@ -234,7 +250,7 @@ impl Collection {
         }
         if let Some(to) = to {
             let score = Score::decode(to)?;
-            self.header.scores = (lowest.min(score.0), highest.max(score.0));
+            self.header.scores = score.widen((lowest, highest));
             self.set_indexed(tx, &Position { score, member: member.clone() }, true)?;
         }
         Ok(())
@@ -265,9 +281,9 @@ impl Collection {
     }
 }
 
-/// The value of a bucket or index element without the `doomed` members. `None` if no member is left.
-fn without(doomed: &[Position], subkey: &Bytes, value: Bytes) -> Result<Option<Bytes>> {
-    let stays = |score, member| doomed.binary_search(&Position { score, member }).is_err();
+/// The value of a bucket or index element with only each member that `stays`. `None` if no member is left.
+pub(super) fn without(stays: impl Fn(&Position) -> bool, subkey: &Bytes, value: Bytes) -> Result<Option<Bytes>> {
+    let stays = |score, member| stays(&Position { score, member });
     let indexed_score = subkey.strip_prefix(&[TAG]).map(Score::decode).transpose()?;
     if let Some(score) = indexed_score.filter(|_| value.is_empty()) {
         return Ok(stays(score, subkey.slice(1 + size_of::<Score>()..)).then_some(value));

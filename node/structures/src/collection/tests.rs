@@ -14,7 +14,7 @@ use crate::{Entry, Records, run};
 const PACKED_LEN: usize = 17_000;
 
 /// Repeats `item` after `command`, with `#` counting from 1 to `len`.
-fn load(database: &mut Database, command: &str, item: &str, len: usize) {
+pub(super) fn load(database: &mut Database, command: &str, item: &str, len: usize) {
     for start in (0..len).step_by(1000) {
         let items: String = (start + 1..=len.min(start + 1000)).map(|n| item.replace('#', &n.to_string())).collect();
         assert!(!database.call(&format!("{command}{items}")).contains("ERR"));

@@ -18,12 +18,12 @@ use crate::wire::{leading_u64, put_len, take_len};
 
 pub(crate) const COUNTS_TAG: u8 = b'c';
 pub(super) const INDEX_TAG: u8 = b't';
-const SLOT_MS: u64 = 1024;
+pub(super) const SLOT_MS: u64 = 1024;
 /// A batch of maintenance ends at this many buckets, or once its program has done this much work. Clients wait for it.
 const BATCH_BUCKETS: usize = 1024;
 const BATCH_STEPS: usize = 40_000;
 
-fn index_subkey(at_ms: u64, hash: u64) -> Vec<u8> {
+pub(super) fn index_subkey(at_ms: u64, hash: u64) -> Vec<u8> {
     [&numbered(INDEX_TAG, at_ms)[..], &hash.to_be_bytes()].concat()
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn decode_counts(slot: u64, mut value: &[u8]) -> Result<Vec<(u64, usi
     Ok(counts)
 }
 
-fn encode_counts(counts: &[(u64, usize)]) -> Option<Bytes> {
+pub(super) fn encode_counts(counts: &[(u64, usize)]) -> Option<Bytes> {
     let mut out = Vec::new();
     for (at_ms, count) in counts.iter().filter(|(_, count)| *count > 0) {
         put_len(&mut out, (at_ms % SLOT_MS) as usize);

@@ -15,6 +15,12 @@ use crate::transaction::Transaction;
 use crate::{Entry, Kind, Reply, parse_integer};
 
 const BAD_FORMAT: Error = Error::new("ERR Bad data format");
+const TOO_MUCH_STATE: Error = Error::limit(
+    "ERR the pending entries or the field names of the payload need over 64 MiB of memory; use thermoctl import",
+);
+/// A collection beyond either size is stored while its payload is read.
+const MAX_HELD_BYTES: usize = 4 << 20;
+const MAX_HELD_ITEMS: usize = 100_000;
 
 pub(super) const COMMANDS: &[Command] = &[
     read("dump", 2, dump)
@@ -27,6 +33,8 @@ pub(super) const COMMANDS: &[Command] = &[
 enum Restored {
     String(Bytes),
     Collection(Type, Vec<Element>),
+    /// Only its start has been read.
+    LargeCollection(Type),
 }
 
 #[derive(Default)]
@@ -96,31 +104,67 @@ fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         ttl_ms => tx.now_ms.saturating_add(ttl_ms),
     };
     let (has_expired, expires_at_ms) = ((1..=tx.now_ms).contains(&expires_at_ms), expires_at_ms.unsigned_abs());
-    match parse(tx, payload)? {
+    match parse(tx, key, payload)? {
         _ if has_expired && exists => tx.delete(key)?,
         _ if has_expired => {}
         Restored::String(value) => tx.put(key, Entry::new(Kind::Plain, value, expires_at_ms))?,
         Restored::Collection(Type::Hash, fields) => drop(Collection::store_fields(tx, key, fields, expires_at_ms)?),
         Restored::Collection(of, elements) => drop(Collection::store(tx, key, of, items(of, elements), expires_at_ms)?),
+        Restored::LargeCollection(of) => restore_large_collection(tx, key, of, payload, expires_at_ms)?,
     }
     Ok(Reply::OK)
 }
 
-fn parse(tx: &mut Transaction<'_>, payload: &[u8]) -> Result<Restored> {
+fn parse(tx: &mut Transaction<'_>, key: &Bytes, payload: &[u8]) -> Result<Restored> {
     tx.charge(0, payload.len())?;
-    // Version 3 keeps the expired fields until it stores the hash, so that one without any other is no error.
-    let (mut elements, mut budget, now_ms) =
-        (Vec::new(), Ok(()), if tx.is_v3() { 0 } else { tx.now_ms.unsigned_abs() });
-    let parsed = rdb::parse_value(payload, now_ms, tx.is_v3(), &mut |_, element| {
-        let bytes = element.name.len() + element.value.len();
-        budget = tx.charge(1, bytes).and_then(|()| tx.hold(1, bytes));
+    let (mut elements, mut bytes, mut large, can_load) = (Vec::new(), 0, None, Collection::can_load(tx, key));
+    let value = read_payload(tx, payload, &mut |tx, of, element| {
+        tx.hold(1, element.name.len() + element.value.len())?;
+        bytes += element.name.len() + element.value.len();
         elements.push(element);
-        if budget.is_ok() { Ok(()) } else { Err(rdb::Error::TooLarge) }
+        large = (can_load && (bytes > MAX_HELD_BYTES || elements.len() > MAX_HELD_ITEMS)).then_some(of);
+        ensure(large.is_none(), Error::TOO_MUCH_MEMORY)
     });
-    budget?;
+    match large {
+        Some(of) => Ok(Restored::LargeCollection(of)),
+        None => match value? {
+            Restored::Collection(of, _) => collection(of, elements),
+            other => Ok(other),
+        },
+    }
+}
+
+fn restore_large_collection(
+    tx: &mut Transaction<'_>,
+    key: &Bytes,
+    of: Type,
+    payload: &[u8],
+    expires_at_ms: u64,
+) -> Result<()> {
+    let are_distinct = Collection::load(tx, key, of, expires_at_ms, &|tx, sink| {
+        read_payload(tx, payload, &mut |tx, _, element| sink(tx, element)).map(drop)
+    })?;
+    ensure(are_distinct, BAD_FORMAT)
+}
+
+/// Passes the elements of a collection to `sink`, and returns it without them.
+fn read_payload(
+    tx: &mut Transaction<'_>,
+    payload: &[u8],
+    sink: &mut dyn FnMut(&mut Transaction<'_>, Type, Element) -> Result<()>,
+) -> Result<Restored> {
+    let (is_v3, mut sunk) = (tx.is_v3(), Ok(()));
+    // Version 3 keeps the expired fields until it stores the hash, so that one without any other is no error.
+    let now_ms = if is_v3 { 0 } else { tx.now_ms.unsigned_abs() };
+    let parsed = rdb::parse_value(payload, now_ms, is_v3, &mut |of, element| {
+        sunk = tx.charge(1, element.name.len() + element.value.len()).and_then(|()| sink(tx, of, element));
+        if sunk.is_ok() { Ok(()) } else { Err(rdb::Error::TooLarge) }
+    });
+    sunk?;
     match parsed {
         Ok(Value::String(value)) => Ok(Restored::String(value)),
-        Ok(Value::Collection { of }) => collection(of, elements),
+        Ok(Value::Collection { of }) => Ok(Restored::Collection(of, Vec::new())),
+        Err(rdb::Error::TooLarge) if is_v3 => Err(TOO_MUCH_STATE),
         Ok(Value::Unsupported(rdb::Unsupported::Oversized)) | Err(rdb::Error::TooLarge) => Err(Error::VALUE_TOO_LARGE),
         Ok(Value::Unsupported(reason)) => Err(format!("ERR cannot restore the key: {reason}").into()),
         Err(rdb::Error::Checksum) => Err(Error::new("ERR DUMP payload version or checksum are wrong")),

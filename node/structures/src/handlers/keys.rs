@@ -10,7 +10,7 @@ use crate::keys::DATABASES;
 use crate::transaction::Transaction;
 use crate::{Entry, Kind, Reply, type_name};
 
-const REWRITES: &str = "Rewrites every element of a collection, within the limit on changes.";
+const REWRITES: &str = "Rewrites every element of a collection.";
 const SAME_KEY: Error = Error::new("ERR source and destination objects are the same");
 
 pub(super) const COMMANDS: &[Command] = &[

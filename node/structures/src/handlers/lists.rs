@@ -16,7 +16,7 @@ use crate::layout::Type::List;
 use crate::number::index_range;
 use crate::transaction::Transaction;
 
-const SHIFTS: &str = "Rewrites the elements between the change and the nearer end of the list.";
+const SHIFTS: &str = "Rewrites the elements up to the nearer end of the list, or all if those are many.";
 
 pub(super) const COMMANDS: &[Command] = &[
     read("lindex", 3, lindex),
@@ -168,10 +168,15 @@ fn ltrim(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 fn linsert(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, offset, pivot) = (args.bytes()?, args.choice(&[("before", 0), ("after", 1)])?, args.bytes()?);
     let mut list = Collection::open(tx, key, List)?;
-    let Some(index) = list.find(tx, pivot, usize::MAX, Window { take: 1, ..Window::ALL })?.pop() else {
+    let is_inserted = list.bulk(tx, |list, tx| {
+        let Some(index) = list.find(tx, pivot, usize::MAX, Window { take: 1, ..Window::ALL })?.pop() else {
+            return Ok(false);
+        };
+        list.splice(tx, index + offset..index + offset, args.rest.to_vec()).map(|()| true)
+    })?;
+    if !is_inserted {
         return Ok(Reply::Integer(if list.is_empty() { 0 } else { -1 }));
-    };
-    list.splice(tx, index + offset..index + offset, args.rest.to_vec())?;
+    }
     save_with_len(tx, list)
 }
 
@@ -183,14 +188,9 @@ fn lrem(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, count, element) = (args.bytes()?, args.symmetric_integer()?, args.bytes()?);
     let mut list = Collection::open(tx, key, List)?;
     let window = Window { reverse: count < 0, skip: 0, take: unlimited_if_zero(count.unsigned_abs() as usize) };
-    let found = list.find(tx, element, usize::MAX, window)?;
-    if let Some((&first, &last)) = found.iter().min().zip(found.iter().max()) {
-        let mut kept = list.slice(tx, first..last + 1)?;
-        kept.retain(|candidate| candidate != element);
-        list.splice(tx, first..last + 1, kept)?;
-        list.save(tx)?;
-    }
-    Ok(Reply::count(found.len()))
+    let removed = list.remove_matches(tx, element, window)?;
+    list.save(tx)?;
+    Ok(Reply::count(removed))
 }
 
 fn lpos(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {

@@ -111,6 +111,17 @@ impl Selection {
         }
     }
 
+    fn remove(self, tx: &mut Transaction<'_>, set: &mut Collection) -> Result<()> {
+        match self.indexed(set) {
+            Self::Ranks(start, stop) => set.remove_ranks(tx, index_range(start, stop, set.len())),
+            Self::Positions(range) => set.remove_between(tx, &range, Window::ALL, &|_| true),
+            Self::Members(range) => {
+                let selects = |member: &Bytes| range.contains(&LexBound::At(member.clone()));
+                set.remove_between(tx, &(Position::MIN..Position::MAX), Window::ALL, &selects)
+            }
+        }
+    }
+
     /// Whether the whole set is selected, as far as its head shows.
     fn covers(&self, set: &Collection) -> bool {
         match self {
@@ -184,6 +195,8 @@ fn remove(tx: &mut Transaction<'_>, mut args: Args<'_>, by: By) -> Result<Reply>
     let before = set.len();
     if selection.covers(&set) {
         set.clear();
+    } else if tx.is_v3() {
+        selection.remove(tx, &mut set)?;
     } else {
         let members = selection.read(tx, &set, Window::ALL)?;
         set.remove_positions(tx, &members)?;

@@ -20,6 +20,8 @@ pub(super) struct Input<R> {
     digest: Digest<'static, u64, Table<16>>,
     /// The bytes that may still be allocated.
     budget: u64,
+    /// The budget after each element. The reader keeps no element, so their number need not be bounded.
+    pub budget_per_element: u64,
     /// The bytes read so far.
     pub offset: u64,
     /// Set if the current value cannot be stored. Reading continues, to find its end.
@@ -30,7 +32,15 @@ pub(super) struct Input<R> {
 
 impl<R: Read> Input<R> {
     pub(super) fn new(source: R, budget: u64) -> Self {
-        Self { source, digest: CHECKSUM.digest(), budget, offset: 0, unsupported: None, dropped: Vec::new() }
+        Self {
+            source,
+            digest: CHECKSUM.digest(),
+            budget,
+            budget_per_element: 0,
+            offset: 0,
+            unsupported: None,
+            dropped: Vec::new(),
+        }
     }
 
     /// The checksum of the bytes read so far.
@@ -42,6 +52,10 @@ impl<R: Read> Input<R> {
     pub(super) fn reserve(&mut self, bytes: u64) -> Result<()> {
         self.budget = self.budget.checked_sub(bytes).ok_or(Error::TooLarge)?;
         Ok(())
+    }
+
+    pub(super) fn end_element(&mut self) {
+        self.budget = self.budget.max(self.budget_per_element);
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {

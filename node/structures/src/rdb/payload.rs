@@ -15,7 +15,7 @@ use super::{Error, Result, Sink, Unsupported, Value, Version, encode_stream, ski
 use crate::portable::{Element, Type};
 use crate::stream::Contents;
 
-/// Bounds the memory and the time that a compressed payload can take.
+/// Bounds the memory that a compressed payload can take.
 const BUDGET_BYTES: u64 = 64 << 20;
 /// The memory of a library besides its source.
 const LIBRARY_BYTES: u64 = 256;
@@ -62,6 +62,7 @@ pub fn dump_libraries(sources: &[Bytes]) -> Bytes {
 pub(crate) fn parse_value(payload: &[u8], now_ms: u64, is_v3: bool, sink: Sink<'_>) -> Result<Value> {
     let (mut input, version) = open(payload).ok_or(Error::Checksum)?;
     let dialect = if version >= Version::Valkey9.number() { Dialect::Valkey } else { Dialect::Redis };
+    input.budget_per_element = if is_v3 { BUDGET_BYTES } else { 0 };
     let mut encoding = input.byte()?;
     if !is_v3 && needs_v3(dialect, encoding) {
         return Err(Error::NeedsUpgrade(encoding));

@@ -63,6 +63,7 @@ impl<'a, R: Read> ValueReader<'a, R> {
     }
 
     pub(super) fn emit(&mut self, of: Type, element: Element) -> Result<()> {
+        self.input.end_element();
         if element.name.len() + element.value.len() > MAX_ELEMENT_BYTES {
             self.input.unsupported = Some(Unsupported::Oversized);
         }

@@ -56,6 +56,15 @@ impl Stream {
         self.items.save(tx)
     }
 
+    /// Runs work whose length depends on the size of the stream. See [`Transaction::bulk`].
+    pub(super) fn bulk<T>(
+        &mut self,
+        tx: &mut Transaction<'_>,
+        work: impl FnOnce(&mut Self, &mut Transaction<'_>) -> Result<T>,
+    ) -> Result<T> {
+        tx.bulk(&tx.stored(self.items.name()), |tx| work(self, tx))
+    }
+
     pub(super) fn put(&mut self, tx: &mut Transaction<'_>, (name, value): Item, existed: bool) -> Result<()> {
         self.items.set_item(tx, &name, Some(value), existed)
     }
@@ -75,6 +84,7 @@ impl Stream {
     /// Removes entries, and returns how many existed.
     pub(crate) fn delete(&mut self, tx: &mut Transaction<'_>, ids: &[Id]) -> Result<usize> {
         let before = self.len();
+        self.items.unpack_for(tx, ids.len())?;
         for &id in ids {
             if self.contains(tx, id)? {
                 self.items.set_item(tx, &entry_name(id), None, true)?;

@@ -63,12 +63,25 @@ impl Stream {
     }
 
     pub(crate) fn destroy_group(&mut self, tx: &mut Transaction<'_>, group: &GroupState) -> Result<()> {
-        let (start, end) = pending_names(group, ALL_IDS);
-        self.items.remove_items(tx, &start[..]..&end[..], group.backlog.count as usize)?;
-        for consumer in self.consumers(tx, group)? {
-            self.items.set_item(tx, &consumer_name(group.number, &consumer.name), None, true)?;
+        self.bulk(tx, |stream, tx| {
+            let (start, end) = pending_names(group, ALL_IDS);
+            stream.items.remove_items(tx, &start[..]..&end[..], group.backlog.count as usize)?;
+            stream.remove_consumers(tx, group)?;
+            stream.items.set_item(tx, &group_name(&group.name), None, true)
+        })
+    }
+
+    fn remove_consumers(&mut self, tx: &mut Transaction<'_>, group: &GroupState) -> Result<()> {
+        if !tx.is_v3() {
+            let mut names = self.consumers(tx, group)?.into_iter().map(|one| consumer_name(group.number, &one.name));
+            return names.try_for_each(|name| self.items.set_item(tx, &name, None, true));
         }
-        self.items.set_item(tx, &group_name(&group.name), None, true)
+        let ([start, end], mut count) = (consumer_names(group), 0);
+        self.items.walk_items(tx, &start[..]..&end[..], false, 1, |_, _| {
+            count += 1;
+            Ok(true)
+        })?;
+        self.items.remove_items(tx, &start[..]..&end[..], count)
     }
 
     pub(crate) fn consumer(
@@ -81,7 +94,7 @@ impl Stream {
     }
 
     pub(crate) fn consumers(&self, tx: &mut Transaction<'_>, group: &GroupState) -> Result<Vec<ConsumerState>> {
-        let [start, end] = [group.number, group.number.saturating_add(1)].map(|number| consumer_name(number, b""));
+        let [start, end] = consumer_names(group);
         self.load_all(tx, &start, &end, ConsumerState::decode)
     }
 
@@ -125,11 +138,21 @@ impl Stream {
         group: &mut GroupState,
         consumer: &ConsumerState,
     ) -> Result<()> {
-        for pending in self.pending_in(tx, group, Some(consumer), ALL_IDS, usize::MAX, |_| true)? {
-            self.items.set_item(tx, &pending_name(group.number, pending.id), None, true)?;
-            group.backlog.remove();
-        }
-        self.items.set_item(tx, &consumer_name(group.number, &consumer.name), None, true)
+        let ((start, end), count) = (pending_names(group, ALL_IDS), consumer.backlog.count as usize);
+        let is_owned = |item: Item| {
+            (&start[..]..&end[..]).contains(&&item.0[..])
+                && Pending::decode(item).is_some_and(|pending| pending.consumer == consumer.name)
+        };
+        self.bulk(tx, |stream, tx| {
+            if !stream.items.try_rewrite_without(tx, count, is_owned)? {
+                stream.items.unpack_for(tx, count)?;
+                for pending in stream.pending_in(tx, group, Some(consumer), ALL_IDS, usize::MAX, |_| true)? {
+                    stream.items.set_item(tx, &pending_name(group.number, pending.id), None, true)?;
+                }
+            }
+            group.backlog.count = group.backlog.count.saturating_sub(consumer.backlog.count);
+            stream.items.set_item(tx, &consumer_name(group.number, &consumer.name), None, true)
+        })
     }
 
     pub(crate) fn pending(&self, tx: &mut Transaction<'_>, group: &GroupState, id: Id) -> Result<Option<Pending>> {
@@ -202,6 +225,11 @@ impl Stream {
         self.items.set_item(tx, &pending_name(group.number, id), None, true)?;
         Ok(true)
     }
+}
+
+/// The bounds of a scan over a group's consumers.
+fn consumer_names(group: &GroupState) -> [Vec<u8>; 2] {
+    [group.number, group.number.saturating_add(1)].map(|number| consumer_name(number, b""))
 }
 
 /// The bounds of a scan over pending entries.

@@ -19,7 +19,7 @@ pub(super) const MAX_LABEL_BYTES: usize = MAX_NAME_BYTES - 9;
 /// Encodes an absent counter or time.
 const NONE: u64 = u64::MAX;
 
-pub(super) fn entry_name(id: Id) -> Vec<u8> {
+pub(crate) fn entry_name(id: Id) -> Vec<u8> {
     [&[ENTRY][..], &id.to_be_bytes()].concat()
 }
 

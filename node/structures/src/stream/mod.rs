@@ -12,5 +12,5 @@ mod trim;
 
 pub use contents::{Consumer, Contents, Group, Pending};
 pub(crate) use entries::{ALL_IDS, Stream, StreamEntry};
-pub(crate) use items::{ConsumerState, GroupState, Id, Metadata, Part, entry_item};
+pub(crate) use items::{ConsumerState, GroupState, Id, Metadata, Part, entry_item, entry_name};
 pub(crate) use trim::{Threshold, Trim};

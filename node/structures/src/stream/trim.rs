@@ -35,33 +35,49 @@ impl Stream {
 
     /// Returns the number of entries removed.
     pub(crate) fn trim(&mut self, tx: &mut Transaction<'_>, trim: Trim) -> Result<usize> {
+        self.bulk(tx, |stream, tx| stream.trim_in_bulk(tx, trim))
+    }
+
+    fn trim_in_bulk(&mut self, tx: &mut Transaction<'_>, trim: Trim) -> Result<usize> {
+        let mut last_doomed = None;
         let batch = if trim.approximate { self.batch_len() } else { 1 };
         let limit = trim.limit.unwrap_or(if trim.approximate { DEFAULT_BATCHES * batch } else { usize::MAX });
         let excess = match trim.threshold {
             Threshold::MaxLen(len) => self.len().saturating_sub(len).min(limit),
             Threshold::MinId(0) => 0,
             Threshold::MinId(id) if id > self.metadata.last_id => self.len().min(limit),
-            Threshold::MinId(id) => self.visit(tx, 0..=id - 1, false, limit, |_, _, _| Ok(()))?,
+            Threshold::MinId(id) => self.visit(tx, 0..=id - 1, false, limit, |_, id, _| {
+                last_doomed = Some(id);
+                Ok(())
+            })?,
         };
         // Batches count from the first entry ever added, so an exact trim leaves a partial one at the front.
         let gone = self.metadata.entries_added.saturating_sub(self.metadata.length) as usize;
         let partial = gone.saturating_add(excess) % batch;
         let count = if excess == self.len() { excess } else { excess.saturating_sub(partial) };
         if count > 0 {
-            self.remove_oldest(tx, count)?;
+            self.remove_oldest(tx, count, last_doomed.filter(|_| tx.is_v3() && count == excess))?;
         }
         Ok(count)
     }
 
-    fn remove_oldest(&mut self, tx: &mut Transaction<'_>, count: usize) -> Result<()> {
+    /// The id of the `last` of them saves a scan.
+    fn remove_oldest(&mut self, tx: &mut Transaction<'_>, count: usize, last: Option<Id>) -> Result<()> {
         let kept = self.len() - count;
         let (first_id, end) = if kept == 0 {
             (0, successor(entry_name(self.metadata.last_id)))
         } else {
-            let from_nearer_end = self.nth_id(tx, count.min(kept - 1), kept <= count)?;
-            from_nearer_end.map(|id| (id, entry_name(id))).ok_or(Error::CORRUPT)?
+            let first_kept = match last {
+                Some(last) => self.after(tx, last, 1)?.pop().map(|entry| entry.id),
+                None => self.nth_id(tx, count.min(kept - 1), kept <= count)?,
+            };
+            first_kept.map(|id| (id, entry_name(id))).ok_or(Error::CORRUPT)?
         };
-        self.items.remove_items(tx, &entry_name(self.metadata.first_id)[..]..&end[..], count)?;
+        let floor = if kept == 0 { self.metadata.last_id.checked_add(1) } else { Some(first_id) };
+        match floor.filter(|_| self.items.trims_by_bounds(tx, count)) {
+            Some(floor) => self.items.bound_stream(tx, floor, count)?,
+            None => self.items.remove_items(tx, &entry_name(self.metadata.first_id)[..]..&end[..], count)?,
+        }
         (self.metadata.first_id, self.metadata.length) = (first_id, kept as u64);
         Ok(())
     }

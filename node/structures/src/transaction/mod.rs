@@ -1,6 +1,8 @@
 //! A program's view of the records: uncommitted changes over the store, with rollback and a budget.
 
+mod bulk;
 mod envelope;
+mod generation;
 mod keyspace;
 mod names;
 mod overlay;
@@ -10,7 +12,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::bulk::Bulk;
 use self::envelope::Causes;
+pub(crate) use self::generation::NewGeneration;
 use self::overlay::{Change, Overlay, size};
 use crate::error::{Error, Result, ensure};
 use crate::glob::matches_within;
@@ -39,6 +43,9 @@ pub(crate) struct Transaction<'a> {
     pub steps: usize,
     /// How long its scripts have run.
     pub script_time: Duration,
+    bulk: Option<Bulk>,
+    /// Set by long [bulk](Self::bulk) work, whose time a script does not count.
+    pub did_bulk_work: bool,
     /// The memory that the current command holds.
     held_bytes: usize,
     ready: BTreeSet<Bytes>,
@@ -71,6 +78,8 @@ impl<'a> Transaction<'a> {
             budget: if context.is_v2 { Budget::v2(context.options.scale) } else { Budget::V1 },
             steps: 0,
             script_time: Duration::ZERO,
+            bulk: None,
+            did_bulk_work: false,
             held_bytes: 0,
             ready: BTreeSet::new(),
             messages: Vec::new(),
@@ -103,12 +112,12 @@ impl<'a> Transaction<'a> {
     /// Counts work against the program's budget.
     pub(crate) fn charge(&mut self, elements: usize, bytes: usize) -> Result<()> {
         self.steps = self.steps.saturating_add(elements).saturating_add(bytes / BYTES_PER_STEP);
-        self.check_budget(0)
+        if self.bulk.is_some() { self.meter_bulk() } else { self.check_budget(0) }
     }
 
     /// Refuses work that cannot fit before it starts, which leaves the budget to later commands.
     pub(crate) fn check_budget(&self, elements: usize) -> Result<()> {
-        ensure(self.steps.saturating_add(elements) <= self.budget.steps, Error::TOO_MUCH_WORK)
+        ensure(self.bulk.is_some() || self.steps.saturating_add(elements) <= self.budget.steps, Error::TOO_MUCH_WORK)
     }
 
     /// Matches a glob pattern, and counts the comparisons as work.

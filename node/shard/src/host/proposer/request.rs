@@ -4,7 +4,6 @@ use bytes::Bytes;
 use prost::Message;
 use thermocline_engine::KeyRange;
 use thermocline_proto::LONGEST_WRITE;
-use thermocline_proto::replica::v1::PrepareMode;
 use thermocline_structures::{head_of, is_dynamic, split_point};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -14,7 +13,8 @@ use super::{SubmitError, Waiter};
 use crate::evaluation::{Evaluated, read_keys};
 use crate::machine::Answer;
 use crate::operation::{
-    Kind, Operation, Outcome, Update, YIELD_AFTER, answer_of, hull, keys_of, locked_by, range_of, yields,
+    Kind, Operation, Outcome, Update, YIELD_AFTER, answer_of, continues_locks, hull, keys_of, locked_by, range_of,
+    yields,
 };
 use crate::waits::{Stage, Waits};
 
@@ -201,7 +201,7 @@ fn claim_of(kind: Option<&Kind>) -> Claim {
             return hull(ends.map(|change| &change.key)).map_or_else(|| claim_of(None), |range| range_claim(&range));
         }
         Some(Kind::Update(update)) => (keys_of(update).cloned().collect(), Mode::Shared),
-        Some(Kind::Prepare(prepare)) if prepare.mode() == PrepareMode::Stage => (Vec::new(), Mode::Shared),
+        Some(Kind::Prepare(prepare)) if continues_locks(prepare) => (Vec::new(), Mode::Shared),
         // Later requests must see its locks before they are proposed.
         Some(Kind::Prepare(prepare)) => (locked_by(prepare).cloned().collect(), Mode::Alone),
         Some(Kind::DeleteRange(span)) => {

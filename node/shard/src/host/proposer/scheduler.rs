@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use thermocline_proto::v1::Record;
+use thermocline_structures::head_of;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -283,7 +285,8 @@ impl<'a, R: Replica> Scheduler<'a, R> {
 
     /// Answers the programs that need a coordinator.
     fn return_cross_shard(&mut self, group: &mut Vec<Request>) {
-        for mut request in group.extract_if(.., |one| one.evaluated.as_ref().is_some_and(Evaluated::spans_shards)) {
+        for mut request in group.extract_if(.., |one| one.evaluated.as_ref().is_some_and(Evaluated::needs_coordinator))
+        {
             let reply = request.evaluated.take().and_then(|evaluated| evaluated.reply);
             self.finish(request, Ok(reply.unwrap_or(const { blocked(Obstacle::Invalid) })));
         }
@@ -391,9 +394,13 @@ impl<'a, R: Replica> Scheduler<'a, R> {
 /// How the locks of transactions affect a request.
 fn readiness<R>(request: &Request, entries: &Entries<R>, now: Instant) -> Readiness {
     let Some(kind) = &request.operation.kind else { return Readiness::Ready };
-    if entries.ledger.blocks(kind) {
+    // A transaction may write a trimmed element again, and its later steps take no latch.
+    let has_locked_head = |record: &Record| head_of(&record.key).is_some_and(|head| entries.ledger.is_locked(head));
+    if entries.ledger.blocks(kind) || matches!(kind, Kind::Reclaim(list) if list.records.iter().any(has_locked_head)) {
         let is_late = request.arrived.is_some_and(|arrived| now - arrived >= LOCK_WAIT);
-        return if is_late { Readiness::GivesUp } else { Readiness::Blocked };
+        // A range delete spares the collections that its sender has seen, and staging may create another.
+        let is_outdated = matches!(kind, Kind::DeleteRange(_)) && entries.ledger.waits_for_staging(kind);
+        return if is_late || is_outdated { Readiness::GivesUp } else { Readiness::Blocked };
     }
     // It is not blocked, so a lock on one of its keys is its own.
     let is_locked = |key: &bytes::Bytes| entries.ledger.is_locked(key);

@@ -8,15 +8,18 @@ use thermocline_proto::replica::v1 as wire;
 
 use super::{Cause, Scope};
 use crate::machine::ShardStore;
-use crate::operation::{Change, Obstacle, Outcome, are_storable, blocked, range_of};
+use crate::operation::{Change, Obstacle, Outcome, are_storable, blocked, continues_locks, range_of};
 
 impl<S: ShardStore> Scope<'_, S> {
     /// The conditions hold, and no other transaction has a lock on the keys.
     pub(super) fn prepare(&mut self, prepare: wire::Prepare) -> Outcome {
         // Locking the keys again would let an aborted transaction commit.
         let is_lost = |key: &Bytes| self.ledger.lock_of(key).is_none();
-        if prepare.mode() == wire::PrepareMode::Stage && prepare.lock_keys.iter().any(is_lost) {
+        if continues_locks(&prepare) && prepare.lock_keys.iter().any(is_lost) {
             return blocked(Obstacle::Aborted);
+        }
+        if prepare.mode() == wire::PrepareMode::Renew {
+            return self.renew(prepare);
         }
         let wire::Prepare { transaction, update, timeout_ms, lock_keys, receipts, .. } = prepare;
         if receipts.iter().filter_map(|staged| staged.attempt).any(|id| self.node_sessions.receipt(id).is_some()) {
@@ -43,14 +46,28 @@ impl<S: ShardStore> Scope<'_, S> {
         let is_bare = |lock: &wire::Lock| lock.change.is_none() && lock.receipts.is_empty();
         for (key, new) in keys {
             // A repeated prepare keeps the first version: the decision may already depend on it.
-            let version = match self.ledger.lock_of(&key) {
-                None => version,
-                Some(lock) if is_bare(lock) && !is_bare(&new) => lock.version,
+            let (version, renewal) = match self.ledger.lock_of(&key) {
+                None => (version, None),
+                Some(lock) if is_bare(lock) && !is_bare(&new) => (lock.version, lock.renewal),
                 Some(_) => continue,
             };
-            self.ledger.lock(key, wire::Lock { transaction: transaction.clone(), version, timeout_ms, ..new });
+            self.ledger.lock(key, wire::Lock { transaction: transaction.clone(), version, timeout_ms, renewal, ..new });
         }
         Outcome::Prepared(version)
+    }
+
+    /// The transaction holds the locks.
+    fn renew(&mut self, prepare: wire::Prepare) -> Outcome {
+        let renewal = Some(wire::Renewal { version: self.version, readable_until_ms: prepare.readable_until_ms });
+        for key in prepare.lock_keys {
+            if let Some(lock) = self.ledger.lock_of(&key).cloned() {
+                self.ledger.lock(key, wire::Lock { renewal, ..lock });
+            }
+        }
+        match self.update(prepare.update.unwrap_or_default().changes, &[]) {
+            Outcome::Done(version) => Outcome::Prepared(version),
+            refusal => refusal,
+        }
     }
 
     /// The commit point.

@@ -1,5 +1,7 @@
 //! Checks and runs the calls of a script.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use thermocline_lua::{Abort, Value};
 
@@ -23,11 +25,13 @@ pub(super) struct Host<'t, 'a> {
     tx: &'t mut Transaction<'a>,
     read_only: bool,
     cause: Option<Error>,
+    /// The time of the calls that did bulk work.
+    bulk_time: Duration,
 }
 
 impl<'t, 'a> Host<'t, 'a> {
     pub(super) fn new(tx: &'t mut Transaction<'a>, read_only: bool) -> Self {
-        Self { tx, read_only, cause: None }
+        Self { tx, read_only, cause: None, bulk_time: Duration::ZERO }
     }
 
     /// The error that aborted the script.
@@ -46,7 +50,13 @@ impl<'t, 'a> Host<'t, 'a> {
         ensure(command.group != GROUP, NOT_ALLOWED)?;
         self.authorize(command, words)?;
         ensure(command.is_read_only() || !read_only, READ_ONLY)?;
-        self.tx.script_call(protocol, |tx| dispatch(tx, command, words))
+        let started = Instant::now();
+        self.tx.did_bulk_work = false;
+        let result = self.tx.script_call(protocol, |tx| dispatch(tx, command, words));
+        if self.tx.did_bulk_work {
+            self.bulk_time += started.elapsed();
+        }
+        result
     }
 
     fn authorize(&self, command: &Command, words: &[Bytes]) -> Result<()> {
@@ -69,6 +79,10 @@ impl thermocline_lua::Host for Host<'_, '_> {
             Ok(command) => Some(self.authorize(command, words).is_ok()),
             Err(error) => (error == NOT_ALLOWED).then_some(false),
         }
+    }
+
+    fn exempt_time(&self) -> Duration {
+        self.bulk_time
     }
 
     fn before_long_work(&mut self) -> std::result::Result<(), Abort> {

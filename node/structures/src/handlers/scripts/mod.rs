@@ -90,11 +90,11 @@ fn run(tx: &mut Transaction<'_>, invocation: &Invocation<'_>, read_only: bool) -
     }
     let started = Instant::now();
     // A script's SELECT ends with it.
-    let (result, cause) = tx.in_database(tx.database, |tx| {
+    let (result, exempt_time, cause) = tx.in_database(tx.database, |tx| {
         let mut host = Host::new(tx, read_only);
-        (lua::run(invocation, &mut host), host.into_cause())
+        (lua::run(invocation, &mut host), lua::Host::exempt_time(&host), host.into_cause())
     });
-    tx.script_time += started.elapsed();
+    tx.script_time += started.elapsed().saturating_sub(exempt_time);
     cause.map_or(Ok(()), Err)?;
     result.map(values::to_reply).map_err(|failure: Failure| {
         tx.steps = tx.steps.saturating_add(LIMIT_STEPS);
