@@ -63,13 +63,18 @@ pub fn rdb(input: &[u8]) {
     }
 }
 
-/// Runs the input as the code of a program, and each of its lines as a command. `+++` stands for a value that is too large for a head.
+/// Runs the input as the code of a program, and each of its lines as a command. `+++` stands for a value that is too large for a head,
+/// and the first `***` for so many words that their collection is packed, or trimmed by its bounds.
 pub fn program(input: &[u8]) {
     let (input, mut database) = (Bytes::copy_from_slice(input), Database::default());
     let Ok(_) = run(&input, NOW_MS, &mut Memory::default());
+    let mut many = (0..20_000).map(|number: u32| Bytes::from(number.to_string()));
     for line in input.split(|byte| *byte == b'\n') {
         let word = |word: &[u8]| if word == b"+++" { vec![b'+'; 9000].into() } else { input.slice_ref(word) };
-        let words: Vec<Bytes> = line.split(|byte| *byte == b' ').map(word).collect();
+        let mut words: Vec<Bytes> = line.split(|byte| *byte == b' ').map(word).collect();
+        if words.pop_if(|last| *last == "***").is_some() {
+            words.extend(&mut many);
+        }
         // A script may run for seconds, and XLOAD trusts its items.
         let command = words.first().and_then(|name| lookup(name));
         if command.is_some_and(|command| command.group != "scripting" && command.name != "xload") {

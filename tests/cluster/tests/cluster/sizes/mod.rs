@@ -1,4 +1,5 @@
 //! No cliff at a size: large collections, strings and pipelines.
 
+mod collections;
 mod pipelines;
 mod splits;
