@@ -91,16 +91,20 @@ impl Coordinator {
             source.heads.finish().map(|()| evaluated)
         });
         let renewals = async {
-            while lease.renew(&*self.dispatcher, keys.clone(), Vec::new()).await? {
+            loop {
+                match lease.renew(&*self.dispatcher, keys.clone(), Vec::new()).await {
+                    Ok(false) => break locks_lost(),
+                    Err(error) if !is_overload(&error) => break error,
+                    Ok(true) | Err(_) => {}
+                }
                 sleep(RENEWAL_INTERVAL).await;
             }
-            Err(locks_lost())
         };
         let result = tokio::select! {
             evaluated = waits::during(Stage::Other, evaluation) => evaluated.unwrap_or_else(|error| {
                 Err(ErrorKind::Internal.error(format!("cannot evaluate the command: {error}")).with_source(error))
             }),
-            lost = renewals => lost,
+            error = renewals => Err(error),
         };
         match result {
             Ok(evaluated) => Ok(Some(evaluated)),

@@ -148,7 +148,7 @@ impl Storage for ClusterStorage {
     }
 
     fn clear(&self) -> Pending<'_, ()> {
-        Box::pin(self.store.delete_range(b"", b"").map_ok(drop).map_err(failed_write))
+        self.delete_range(Bytes::new(), Bytes::new())
     }
 
     fn shard_end<'a>(&'a self, key: &'a [u8]) -> Pending<'a, Bytes> {
@@ -168,7 +168,9 @@ impl Storage for ClusterStorage {
     }
 
     fn delete_range(&self, start: Bytes, end: Bytes) -> Pending<'_, ()> {
-        Box::pin(async move { self.store.delete_range(&start, &end).await.map(drop).map_err(failed_write) })
+        Box::pin(async move {
+            retry_overload(|| self.store.delete_range(&start, &end)).await.map(drop).map_err(failed_write)
+        })
     }
 
     fn limits_watch_tokens(&self) -> bool {
