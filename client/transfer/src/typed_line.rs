@@ -10,14 +10,15 @@ use crate::text::{RecordView, TextField, record_view};
 /// Marks a typed line. Users' own files have fields such as `type` and `expiresAt`, which an import must keep ignoring.
 pub const TYPE_FIELD: &str = "thermoclineType";
 
-/// The types, as `TYPE` of Redis names them.
-pub const TYPE_NAMES: [(ValueType, &str); 6] = [
+/// The types, as `TYPE` of Redis names them. A string over 8 MiB has elements, and so a name of its own.
+pub const TYPE_NAMES: [(ValueType, &str); 7] = [
     (ValueType::String, "string"),
     (ValueType::Hash, "hash"),
     (ValueType::Set, "set"),
     (ValueType::SortedSet, "zset"),
     (ValueType::List, "list"),
     (ValueType::Stream, "stream"),
+    (ValueType::LargeString, "large-string"),
 ];
 
 /// The name of a type in files and messages.
@@ -59,7 +60,9 @@ impl Element {
             ValueType::Hash if element.expires_at_ms != 0 => {
                 Self::Expiring(name, TextField::of(&element.value), element.expires_at_ms)
             }
-            ValueType::Hash | ValueType::Stream => Self::Field(name, TextField::of(&element.value)),
+            ValueType::Hash | ValueType::Stream | ValueType::LargeString => {
+                Self::Field(name, TextField::of(&element.value))
+            }
             ValueType::SortedSet if element.score.is_finite() => Self::Scored(name, element.score),
             ValueType::SortedSet => Self::Infinite(name, if element.score > 0.0 { "inf" } else { "-inf" }),
             _ => Self::Member(name),

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use thermocline_engine::{Attributes, RecordType, TieredRecord};
 use thermocline_proto::replica::v1::FeedChange;
 use thermocline_proto::v1;
-use thermocline_shard::operation::is_expired;
+use thermocline_shard::operation::{is_expired, is_string_head};
 use thermocline_shard::waits::{self, Stage, Wait};
+use thermocline_structures::string;
 
-use crate::{ErrorKind, Result};
+use crate::{ErrorKind, Result, printable};
 
 /// The stubs whose values are fetched together.
 pub const STUBS_PER_FETCH: usize = 64;
@@ -42,6 +43,30 @@ impl Filter {
             RecordType::Archived => Visibility::Stub,
             RecordType::Plain | RecordType::Collection => Visibility::Visible,
         }
+    }
+}
+
+/// The value that clients see in place of the head of a string. One over 8 MiB is an error.
+pub fn string_value(key: &[u8], head: &Bytes) -> Result<Bytes> {
+    let (key, head) = (printable(key), string::Head::decode(head));
+    if let Some(length) = head.as_ref().filter(|head| head.is_large()).map(string::Head::length) {
+        return Err(ErrorKind::Precondition.error(format!(
+            "the key \"{key}\" holds a Redis string of {length} bytes, which exceeds the limit of 8 MiB of this API; \
+             read it through the Redis port, or leave it out with another range or keys_only"
+        )));
+    }
+    let corrupt = || ErrorKind::DataLoss.error(format!("the Redis string at the key \"{key}\" is corrupt"));
+    head.and_then(|head| head.expand()).ok_or_else(corrupt)
+}
+
+/// A record as clients of the gRPC API see it: an element is hidden, and a string is plain.
+pub fn client_record(record: Option<v1::DetailedRecord>) -> Result<Option<v1::DetailedRecord>> {
+    match record {
+        Some(record) if is_string_head(record.r#type(), &record.value) => {
+            let value = string_value(&record.key, &record.value)?;
+            Ok(Some(v1::DetailedRecord { value, r#type: v1::RecordType::Plain.into(), ..record }))
+        }
+        record => Ok(record.filter(|record| record.r#type() != v1::RecordType::Element)),
     }
 }
 

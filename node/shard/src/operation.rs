@@ -14,7 +14,7 @@ use thermocline_proto::{MAX_KEY_BYTES, MAX_VALUE_BYTES, v1};
 use crate::answer::Answer;
 use crate::command::{DecodeError, Write, condition, known_condition};
 use crate::job::Jobs;
-pub use crate::record_type::{api_type, stored_type};
+pub use crate::record_type::{api_type, is_string_head, stored_type};
 use crate::session::{ClientId, RequestId};
 use crate::{Epoch, MAX_WRITES_PER_ENTRY, ShardDescriptor};
 

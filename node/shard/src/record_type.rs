@@ -14,6 +14,13 @@ pub const fn stored_type(record_type: v1::RecordType) -> RecordType {
     }
 }
 
+/// Whether a record is the head of a sparse or large Redis string, which clients must not take for a collection.
+#[doc(hidden)]
+#[must_use]
+pub fn is_string_head(record_type: v1::RecordType, value: &[u8]) -> bool {
+    record_type == v1::RecordType::Collection && thermocline_structures::string::is_head(value)
+}
+
 /// The API's name of a record type.
 #[must_use]
 pub const fn api_type(record_type: RecordType) -> v1::RecordType {

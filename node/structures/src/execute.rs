@@ -15,6 +15,8 @@ use crate::{Command, Effects, Entry, Output, Records, Reply, lookup};
 const PIPELINE_TIME: Duration = Duration::from_secs(1);
 /// The most that RESP adds to a string.
 const FRAMING_BYTES: usize = 16;
+/// Leaves room for the framing of a string that is as long as the limit on replies, and for the other replies of its block.
+const REPLY_SLACK_BYTES: usize = 64 << 10;
 
 /// Runs the code of a [`Program`](crate::Program) at the wall time `now_ms`. The caller applies the changes.
 ///
@@ -117,7 +119,8 @@ fn append_error(tx: &Transaction<'_>, error: Error, out: &mut Vec<u8>) -> error:
 }
 
 fn append(tx: &Transaction<'_>, reply: &Reply, out: &mut Vec<u8>) -> error::Result<()> {
-    let (start, payload, limit) = (out.len(), reply.payload_bytes(), MAX_REPLY_BYTES - tx.envelope_bytes);
+    let slack = if tx.is_v3() { REPLY_SLACK_BYTES } else { 0 };
+    let (start, payload, limit) = (out.len(), reply.payload_bytes(), MAX_REPLY_BYTES + slack - tx.envelope_bytes);
     ensure(start + payload <= limit, Error::REPLY_TOO_LARGE)?;
     let items = if let Reply::Array(items) = reply { items.len() } else { 0 };
     out.reserve(payload + (1 + items) * FRAMING_BYTES);

@@ -6,7 +6,7 @@ use crate::error::{self, Error, ensure};
 use crate::field_expiry::Deadlines;
 use crate::limits::{MAX_ELEMENTS, MAX_KEY_BYTES};
 use crate::wire::{leading_u64, put_len, take_len};
-use crate::{Entry, Kind, Reply};
+use crate::{Entry, Kind, Reply, string};
 
 /// Sorts elements directly after their head, before any key that an application is likely to use.
 const GAP: [u8; 32] = [0; 32];
@@ -179,6 +179,9 @@ pub fn is_orphan(element_key: &[u8], head: Option<&Entry>) -> bool {
     let Some(key) = head_of(element_key) else { return false };
     let Some(head) = head.filter(|head| head.kind == Kind::Collection) else { return true };
     let generation = element_key.get(key.len() + SEPARATOR_BYTES..).and_then(leading_u64);
+    if string::is_head(&head.value) {
+        return string::Head::decode(&head.value).is_some_and(|head| head.generation() != generation);
+    }
     Header::decode(&mut head.value.as_ref()).is_some_and(|header| header.generation != generation)
 }
 
@@ -202,6 +205,7 @@ pub fn type_name(kind: Kind, mut value: &[u8]) -> &'static str {
     match kind {
         Kind::Plain => "string",
         Kind::Element => "none",
+        Kind::Collection if string::is_head(value) => "string",
         Kind::Collection => match Header::decode(&mut value).map(|header| header.of) {
             Some(Type::Hash) => "hash",
             Some(Type::Set) => "set",

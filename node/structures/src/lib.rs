@@ -4,7 +4,7 @@
 //! the resulting [`Effects`]. In a mixed cluster every replica runs it, so this crate has no I/O, clock or entropy, and must not
 //! panic on any input. Scripts are the exception: their time limit needs a clock, so only a leader runs them.
 //!
-//! A string is a plain record. A collection has a *head* under its key, which every write to it rewrites. A small
+//! A string is a plain record, unless it is large or a sparse bitmap. A collection has a *head* under its key, which every write to it rewrites. A small
 //! collection is stored in its head; a large one has *element records* directly after it. Deleting a collection deletes
 //! only the head, and the store reclaims the elements later with [`is_orphan`].
 
@@ -42,6 +42,8 @@ mod records;
 mod reply;
 #[doc(hidden)]
 pub mod stream;
+#[doc(hidden)]
+pub mod string;
 mod subcommands;
 #[cfg(test)]
 mod tests;

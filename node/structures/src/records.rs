@@ -11,7 +11,7 @@ use bytes::Bytes;
 pub enum Kind {
     /// A string: the same record that the gRPC API reads and writes.
     Plain,
-    /// The head of a hash, set, sorted set, list or stream.
+    /// The head of a hash, set, sorted set, list or stream, or of a large or sparse string.
     Collection,
     /// An element of a large collection.
     Element,

@@ -15,6 +15,7 @@ use thermocline_proto::{
 use thermocline_structures::{
     elements_end,
     portable::{Element, Head},
+    string,
 };
 
 use super::live_source::{Exported, UNKNOWN_TYPE};
@@ -58,6 +59,9 @@ impl CutSource {
                 continue;
             }
             let typed = TypedRecord { key, expires_at_ms, ..TypedRecord::default() };
+            if of == RecordType::Collection && string::is_head(&value) {
+                return self.string(typed, &value).await.map(Some);
+            }
             if of == RecordType::Collection {
                 match self.collection(typed, value).await? {
                     None => continue,
@@ -67,6 +71,26 @@ impl CutSource {
             return Ok(Some(Exported::Record(TypedRecord { r#type: ValueType::String.into(), value, ..typed })));
         }
         Ok(None)
+    }
+
+    async fn string(&mut self, mut typed: TypedRecord, head: &Bytes) -> Result<Exported, SourceError> {
+        let head = string::Head::decode(head);
+        if let Some(value) = head.as_ref().and_then(string::Head::expand) {
+            return Ok(Exported::Record(TypedRecord { r#type: ValueType::String.into(), value, ..typed }));
+        }
+        let Some((prefix, head)) = head.and_then(|head| head.record_prefix(&typed.key).zip(Some(head))) else {
+            return Ok(Exported::Unreadable { key: typed.key, reason: UNKNOWN_TYPE });
+        };
+        typed.set_type(ValueType::LargeString);
+        if self.omit_elements {
+            return Ok(Exported::Record(typed));
+        }
+        let mut spool = Spool::new(typed)?;
+        append_live(&mut spool, vec![string::portable::first_element(head.length())], self.snapshot.time_ms())?;
+        let decode =
+            |suffix: Bytes, value: Bytes| string::portable::record_element(&suffix, &value).into_iter().collect();
+        self.read_elements(&prefix, decode, &mut spool).await?;
+        Ok(Exported::collection(spool, head.element_count()))
     }
 
     /// `None` for a hash whose fields have all expired.
@@ -81,15 +105,22 @@ impl CutSource {
         }
         let mut spool = Spool::new(typed)?;
         let expired = match head.record_prefix(&spool.head().key) {
-            Some(prefix) => self.read_elements(&head, &prefix, &mut spool).await?,
+            Some(prefix) => {
+                self.read_elements(&prefix, |suffix, value| head.record_elements(suffix, value), &mut spool).await?
+            }
             None => append_live(&mut spool, head.inline_elements(), self.snapshot.time_ms())?,
         };
         let length = head.element_count().saturating_sub(expired);
         Ok((length > 0).then(|| Exported::collection(spool, length)))
     }
 
-    /// Returns the number of expired fields, which it leaves out.
-    async fn read_elements(&mut self, head: &Head, prefix: &Bytes, spool: &mut Spool) -> Result<u64, SourceError> {
+    /// `decode` takes the key of a record after the prefix, and its value. Returns the number of expired fields, which it leaves out.
+    async fn read_elements(
+        &mut self,
+        prefix: &Bytes,
+        decode: impl Fn(Bytes, Bytes) -> Vec<Element>,
+        spool: &mut Spool,
+    ) -> Result<u64, SourceError> {
         let (now_ms, mut expired) = (self.snapshot.time_ms(), 0);
         while self.records.next_if(|record| is_element(record) && record.key < *prefix).await?.is_some() {}
         // Elements normally follow their head. If another key lies between, a second reader fetches them.
@@ -97,8 +128,7 @@ impl CutSource {
         let mut second = is_apart.then(|| Records::of(&self.snapshot, prefix.clone()..elements_end(&spool.head().key)));
         let records = second.as_mut().unwrap_or(&mut self.records);
         while let Some(record) = records.next_if(|record| is_element(record) && record.key.starts_with(prefix)).await? {
-            expired +=
-                append_live(spool, head.record_elements(record.key.slice(prefix.len()..), record.value), now_ms)?;
+            expired += append_live(spool, decode(record.key.slice(prefix.len()..), record.value), now_ms)?;
         }
         Ok(expired)
     }

@@ -1,6 +1,7 @@
 //! Exports. They write records to a file, and in a text format can resume after the last whole record of an earlier run.
 
 mod cut_source;
+mod large_string;
 mod live_source;
 mod output_file;
 mod rdb_writer;

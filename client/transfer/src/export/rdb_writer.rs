@@ -8,14 +8,14 @@ use std::{
 use bytes::Bytes;
 use tempfile::SpooledTempFile;
 use thermocline_client::DisplayKey;
-use thermocline_proto::v1::{CollectionElement, TypedRecord};
+use thermocline_proto::v1::{CollectionElement, TypedRecord, ValueType};
 use thermocline_structures::{
     keys::{self, Listed},
     portable::{Element, Type},
     rdb::{self, Encoding, FileWriter, KeyHeader, Libraries, Version},
 };
 
-use super::live_source::Exported;
+use super::{large_string::StringReader, live_source::Exported};
 use crate::{
     error::TransferError,
     import::key_label,
@@ -149,6 +149,10 @@ impl RdbWriter {
     /// Returns the reason if it writes nothing.
     fn write_collection(&mut self, key: KeyHeader<'_>, spool: Spool) -> io::Result<Option<&'static str>> {
         let (of, length) = (spool.head().r#type(), spool.head().length);
+        if of == ValueType::LargeString {
+            let (bytes, length) = StringReader::new(spool.into_elements()?)?;
+            return self.file.string(key, length, bytes).map(|()| None);
+        }
         let types = [Type::Hash, Type::Set, Type::SortedSet, Type::List];
         let encoding = types.into_iter().find(|listed| value_type(*listed) == of).and_then(Encoding::of);
         let encoding = if spool.has_field_ttls() { Some(self.file.field_ttl_encoding()) } else { encoding };

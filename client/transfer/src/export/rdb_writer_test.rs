@@ -1,7 +1,6 @@
 use std::{io::Read, sync::Arc};
 
 use parking_lot::Mutex;
-use thermocline_proto::v1::ValueType;
 
 use super::*;
 use crate::tally::Observer;

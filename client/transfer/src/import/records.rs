@@ -1,9 +1,14 @@
 //! The writer for sources that yield whole records.
 
+use std::io;
+
 use bytes::Bytes;
 use thermocline_client::{DisplayKey, Error as ClientError};
-use thermocline_proto::v1::{TypedRecord, ValueType};
-use thermocline_structures::keys;
+use thermocline_proto::{
+    MAX_VALUE_BYTES,
+    v1::{CollectionElement, TypedRecord, ValueType},
+};
+use thermocline_structures::{keys, string};
 
 use super::pipeline::{Entry, SEVERAL_REQUESTS, Writer};
 use crate::{
@@ -39,6 +44,19 @@ pub(super) enum Content {
 }
 
 impl Content {
+    /// A string of any length.
+    pub(super) fn string(mut record: TypedRecord) -> io::Result<Self> {
+        if record.value.len() <= MAX_VALUE_BYTES {
+            return Ok(Self::Small(record));
+        }
+        let value = std::mem::take(&mut record.value);
+        let mut spool = Spool::new(TypedRecord { r#type: ValueType::LargeString.into(), ..record })?;
+        for element in string::portable::elements(&value) {
+            spool.append(&[CollectionElement { name: element.name, value: element.value, ..Default::default() }])?;
+        }
+        Ok(Self::Large(Box::new(spool)))
+    }
+
     pub(super) fn head(&self) -> &TypedRecord {
         match self {
             Self::Small(record) => record,

@@ -35,7 +35,7 @@ fn read_fields(object: &Object<'_>) -> Result<Option<TypedRecord>, String> {
     let name: String = serde_json::from_str(text).unwrap_or_default();
     let (of, _) = TYPE_NAMES.into_iter().find(|(_, listed)| listed.eq_ignore_ascii_case(&name)).ok_or_else(|| {
         format!(
-            "{TYPE_FIELD} is {}; it must be string, hash, set, zset, list or stream",
+            "{TYPE_FIELD} is {}; it must be string, hash, set, zset, list, stream or large-string",
             excerpt(text.trim_matches('"'))
         )
     })?;
@@ -106,7 +106,9 @@ fn element(of: ValueType, text: &str) -> Option<CollectionElement> {
     };
     let named = CollectionElement { name: bytes(name.get())?, expires_at_ms, ..CollectionElement::default() };
     Some(match of {
-        ValueType::Hash | ValueType::Stream => CollectionElement { value: bytes(second.get())?, ..named },
+        ValueType::Hash | ValueType::Stream | ValueType::LargeString => {
+            CollectionElement { value: bytes(second.get())?, ..named }
+        }
         _ => CollectionElement { score: score(second.get())?, ..named },
     })
 }
@@ -137,6 +139,7 @@ fn element_syntax(of: ValueType) -> String {
     let shape = match of {
         ValueType::Hash => "[FIELD, VALUE] or [FIELD, VALUE, UNIX TIME IN MILLISECONDS], the first two each",
         ValueType::Stream => "[NAME, VALUE], each",
+        ValueType::LargeString => "[OFFSET, BYTES], the bytes",
         ValueType::SortedSet => r#"[MEMBER, SCORE], the score a number, "inf" or "-inf", and the member"#,
         _ => "one member,",
     };

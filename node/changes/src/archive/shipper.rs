@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::shipments::shipments;
 use super::{Archiver, relink};
+use crate::feed::strings::{self, LargeStrings};
 use crate::feed::{Poll, Polled};
 
 /// A shard ships one page for each block of the archive, so the page size bounds its throughput.
@@ -120,10 +121,12 @@ impl Archiver {
                 shard.wait_for_changes(&cursor).await;
             }
             let permit = self.shipping.acquire().await;
-            let page = match &unsynced {
-                Some(span) => self.read(cursor.slice(span), FeedStep::Snapshot).await?,
-                None => self.read(cursor.clone(), FeedStep::Changes).await?,
+            let poll = match &unsynced {
+                Some(span) => Poll::bulk(cursor.slice(span), FeedStep::Snapshot),
+                None => Poll::bulk(cursor.clone(), FeedStep::Changes),
             };
+            let mut page = self.read(poll.cursor.clone(), poll.step).await?;
+            strings::expand(&poll, &mut page, LargeStrings::AsStored)?;
             relink::check_versions(&page.changes, floor)?;
             if self.ship(shipments(&confirmed, &page.cursor, &page.changes, unsynced.is_some()), &mut confirmed).await?
                 == Shipped::Conflict

@@ -1,7 +1,8 @@
 //! The change feed of a cluster, on top of each node's [`Journal`](thermocline_shard::feed::Journal) (docs/get-started/watch.md).
 //!
 //! A consumer holds a cursor and polls for the page that follows it. `source` serves a poll from this node, and `routing` finds the
-//! node that can. For backups, `changes` reads a `batch` from all shards, and `retention` keeps the changes on disk.
+//! node that can. For backups, `changes` reads a `batch` from all shards, and `retention` keeps the changes on disk. `strings` expands
+//! the sparse Redis strings in a page.
 
 mod batch;
 mod changes;
@@ -9,6 +10,7 @@ mod poll;
 mod retention;
 mod routing;
 mod source;
+pub(crate) mod strings;
 
 use std::sync::Arc;
 

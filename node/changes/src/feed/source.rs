@@ -7,9 +7,10 @@ use thermocline_engine::{Engine, TieredRecord};
 use thermocline_kv::environment::Topology;
 use thermocline_kv::{ErrorKind, KvError, Result};
 use thermocline_proto::replica::v1::{FeedChange, FeedChangeKind, FeedPage, FeedPoll, FeedStep};
+use thermocline_proto::v1::RecordType;
 use thermocline_shard::feed::{Cursor, Head, Page, Reached, Span, Tail};
 use thermocline_shard::host::{Consistency, Resident};
-use thermocline_shard::operation::api_type;
+use thermocline_shard::operation::{api_type, is_string_head};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Feed, PAGE_BYTES, Poll};
@@ -144,14 +145,18 @@ impl Feed {
         let mut pages = self.store.ranges().stored(&source.resident, range, source.consistency(), tail, now_ms).await?;
         let (position, page) = (pages.position(), pages.next(bulk_bytes(poll)).await?);
         let span = page.next.map_or_else(|| source.span.clone(), |next| source.span.until(&next.into()));
-        let put = |TieredRecord { key, value, version, attributes, .. }| FeedChange {
-            kind: FeedChangeKind::Put.into(),
-            key,
-            value: if poll.keys_only { Bytes::new() } else { value },
-            position,
-            version,
-            expires_at_ms: attributes.expires_at_ms,
-            record_type: api_type(attributes.record_type).into(),
+        let put = |TieredRecord { key, value, version, attributes, .. }| {
+            let stored = api_type(attributes.record_type);
+            let record_type = if poll.keys_only && is_string_head(stored, &value) { RecordType::Plain } else { stored };
+            FeedChange {
+                kind: FeedChangeKind::Put.into(),
+                key,
+                value: if poll.keys_only { Bytes::new() } else { value },
+                position,
+                version,
+                expires_at_ms: attributes.expires_at_ms,
+                record_type: record_type.into(),
+            }
         };
         Ok(page_of(&Cursor::new(span, position), page.records.into_iter().map(put).collect()))
     }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::plan::{Plan, Planned};
 use super::{Watches, interval, response, token};
+use crate::feed::strings::{self, LargeStrings};
 use crate::feed::{Feed, Polled};
 
 /// How long a node that is down, and may have the missing changes, delays a resync.
@@ -73,7 +74,7 @@ impl Watcher {
     }
 
     fn start(&mut self, Planned { id, poll, server, pause }: Planned) {
-        let feed = self.watches.feed.clone();
+        let (feed, is_edge) = (self.watches.feed.clone(), self.is_edge);
         self.polls.spawn(async move {
             if !pause.is_zero() {
                 sleep(pause).await;
@@ -82,9 +83,14 @@ impl Watcher {
             if step == FeedStep::Snapshot {
                 await_restores(&feed, &poll.cursor.span()).await?;
             }
-            let mut polled = feed.read(poll, server, HISTORY_GRACE).await?;
+            let mut polled = feed.read(poll.clone(), server, HISTORY_GRACE).await?;
             if step == FeedStep::Snapshot && !keys_only {
                 response::fill_snapshot(&feed.store, &mut polled).await?;
+            }
+            if is_edge {
+                strings::invalidate(&mut polled);
+            } else {
+                strings::expand(&poll, &mut polled, LargeStrings::Refused)?;
             }
             Ok((id, step, polled))
         });

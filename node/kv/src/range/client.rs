@@ -6,14 +6,14 @@ use prost::Message;
 use thermocline_engine::{Cancel, Engine, EngineError, HeldSnapshot, KeyRange, RangeSnapshot, Scan, ScanOptions};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::{device_marker, v1};
-use thermocline_shard::operation::{detailed, is_expired};
+use thermocline_shard::operation::{api_type, detailed, is_expired, is_string_head};
 use thermocline_structures::keys::PREFIX as MAPPED_KEYS;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 
 use super::RangeReader;
-use crate::visibility::{Archive, Filter, STUBS_PER_FETCH, Visibility};
+use crate::visibility::{Archive, Filter, STUBS_PER_FETCH, Visibility, string_value};
 use crate::{ErrorKind, Result};
 
 /// An eviction waits for a younger snapshot to end, which costs less than a spill.
@@ -186,8 +186,20 @@ impl Chunks<'_> {
                 Visibility::Stub if !self.keys_only => stubs.push(records.len()),
                 _ => {}
             }
-            view.ranges.pool.value_sizes().saw(found.value.len());
-            let record = v1::Record { key, value: found.value.into(), version: found.version };
+            let is_head = is_string_head(api_type(found.value.attributes().record_type), &found.value);
+            let mut record = v1::Record { key, value: found.value.into(), version: found.version };
+            if is_head {
+                match string_value(&record.key, &record.value) {
+                    Ok(value) => record.value = value,
+                    Err(error) if records.is_empty() => return Err(error),
+                    // The client gets the records before it first.
+                    Err(_) => {
+                        end = ChunkEnd::Reseek;
+                        break;
+                    }
+                }
+            }
+            view.ranges.pool.value_sizes().saw(record.value.len());
             bytes += size_of_record(&record);
             records.push(record);
         }

@@ -7,6 +7,7 @@ use thermocline_engine::{EngineError, KeyRange, RangeSnapshot, Record, RecordTyp
 use thermocline_proto::{device_marker, v1};
 use thermocline_shard::operation::is_expired;
 use thermocline_structures::portable::{Element, Head, Type};
+use thermocline_structures::string;
 
 use super::RangeReader;
 use crate::Result;
@@ -46,8 +47,9 @@ impl TypedPage {
 
 /// A collection whose element records are being read.
 struct Unfinished {
-    head: Head,
-    /// Its next part, without elements.
+    /// `None` for a large string.
+    head: Option<Head>,
+    /// Its next part, without the elements of records.
     part: v1::TypedRecord,
     prefix_bytes: usize,
     rest: KeyRange,
@@ -125,6 +127,9 @@ impl TypedPages {
         let typed = v1::TypedRecord { key, expires_at_ms: attributes.expires_at_ms, ..v1::TypedRecord::default() };
         let value = match attributes.record_type {
             RecordType::Element => return Ok(None),
+            RecordType::Collection if string::is_head(&record.value) => {
+                return self.add_string(typed, &record.value.into(), page);
+            }
             RecordType::Collection => return self.add_collection(typed, record.value.into(), page),
             RecordType::Plain => record.value.into(),
             RecordType::Archived => {
@@ -133,6 +138,31 @@ impl TypedPages {
             }
         };
         page.records.push(v1::TypedRecord { r#type: v1::ValueType::String.into(), value, ..typed });
+        Ok(None)
+    }
+
+    /// Adds a sparse string as an ordinary one, and a large string like a collection.
+    fn add_string(
+        &self,
+        mut part: v1::TypedRecord,
+        head: &Bytes,
+        page: &mut TypedPage,
+    ) -> Result<Option<Unfinished>, EngineError> {
+        let head = string::Head::decode(head);
+        if let Some(value) = head.as_ref().and_then(string::Head::expand) {
+            page.read_bytes += value.len();
+            part = v1::TypedRecord { r#type: v1::ValueType::String.into(), value, ..part };
+        } else if let Some(head) = head
+            && let Some(prefix) = head.record_prefix(&part.key)
+        {
+            part = v1::TypedRecord { r#type: v1::ValueType::LargeString.into(), length: head.element_count(), ..part };
+            if !self.omit_elements {
+                part.elements.push(api_element(string::portable::first_element(head.length())));
+                let (prefix_bytes, rest) = (prefix.len(), KeyRange::prefix(&prefix));
+                return self.read_elements(Unfinished { head: None, part, prefix_bytes, rest }, page);
+            }
+        }
+        page.records.push(part);
         Ok(None)
     }
 
@@ -154,7 +184,8 @@ impl TypedPages {
         }
         if let Some(head) = head.filter(|_| !self.omit_elements) {
             if let Some(prefix) = head.record_prefix(&part.key) {
-                let collection = Unfinished { head, part, prefix_bytes: prefix.len(), rest: KeyRange::prefix(&prefix) };
+                let collection =
+                    Unfinished { head: Some(head), part, prefix_bytes: prefix.len(), rest: KeyRange::prefix(&prefix) };
                 return self.read_elements(collection, page);
             }
             part.elements = self.live(head.inline_elements()).collect();
@@ -189,10 +220,12 @@ impl TypedPages {
         mut collection: Unfinished,
         page: &mut TypedPage,
     ) -> Result<Option<Unfinished>, EngineError> {
-        let (mut part, has_deadlines) = (collection.part.clone(), collection.head.has_deadlines());
+        let (mut part, has_deadlines) =
+            (collection.part.clone(), collection.head.as_ref().is_some_and(Head::has_deadlines));
+        collection.part.elements.clear();
         let mut scan = self.snapshot.peek_scan(&collection.rest, unlimited());
         while let Some((key, record)) = scan.next().transpose()? {
-            if let Some(next) = collection.head.trimmed_until(&key, &record.value) {
+            if let Some(next) = collection.head.as_ref().and_then(|head| head.trimmed_until(&key, &record.value)) {
                 scan = self.snapshot.peek_scan(&collection.rest.from_key(&next), unlimited());
                 continue;
             }
@@ -203,7 +236,12 @@ impl TypedPages {
             page.count(&key, &record);
             if record.value.attributes().record_type == RecordType::Element {
                 let suffix = key.slice(collection.prefix_bytes..);
-                part.elements.extend(self.live(collection.head.record_elements(suffix, record.value.into())));
+                if let Some(head) = &collection.head {
+                    part.elements.extend(self.live(head.record_elements(suffix, record.value.into())));
+                } else if let Some(element) = string::portable::record_element(&suffix, &record.value) {
+                    page.read_bytes += element.value.len().saturating_sub(record.value.len());
+                    part.elements.push(api_element(element));
+                }
             }
         }
         collection.part.offset += part.elements.len() as u64;

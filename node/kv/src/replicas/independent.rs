@@ -12,7 +12,7 @@ use futures::{FutureExt, StreamExt};
 use thermocline_engine::{Probe, Record};
 use thermocline_proto::v1::ShardRoute;
 use thermocline_shard::host::Consistency;
-use thermocline_shard::operation::hull;
+use thermocline_shard::operation::{api_type, hull, is_string_head};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Permit, Replicas, Served};
@@ -198,8 +198,11 @@ impl<'a> IndependentReads<'a> {
     fn serve(&mut self, get: &Get, record: Option<Record>) -> Option<ReadOutcome> {
         let (replicas, Confirmed { context, permit, .. }) = (self.replicas, &*get.group);
         let attributes = record.as_ref().map(|record| record.value.attributes()).filter(|found| !found.is_none());
+        let is_string = |head: &Record| is_string_head(api_type(head.value.attributes().record_type), &head.value);
         let record = match attributes.map(|attributes| replicas.filter(permit).judge(attributes)) {
-            None | Some(Visibility::Visible) => record,
+            None => record,
+            Some(Visibility::Visible) if record.as_ref().is_some_and(is_string) => return None,
+            Some(Visibility::Visible) => record,
             Some(Visibility::Hidden) => None,
             Some(Visibility::Due | Visibility::Stub) => return None,
         };

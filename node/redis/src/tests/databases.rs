@@ -74,7 +74,7 @@ async fn many_missing_keys_can_be_watched_at_a_leader_that_keeps_few_tokens() {
 #[tokio::test(start_paused = true)]
 async fn a_limit_discards_the_whole_transaction() {
     let mut client = Client::of(&start_v2().0);
-    client.call("SET live 1; MULTI; DEL live; SETRANGE large 9000000 x").await;
+    client.call(&format!("SET live 1; MULTI; DEL live; XGROUP CREATE s {} 0 MKSTREAM", "g".repeat(2000))).await;
     client.refused("EXEC", "-EXECABORT Transaction discarded because of: ").await;
     assert_eq!(client.call("GET live").await, "1");
 }

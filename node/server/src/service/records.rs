@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use thermocline_kv::visibility::client_record;
 use thermocline_kv::{Context, Store};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::records_server::Records;
@@ -67,7 +68,7 @@ impl Records for RecordsService {
         consistency::of(request.read)?;
         let context = Context { zone: request.header.unwrap_or_default().zone, ..Context::unrouted() };
         let mut page = self.timed(Rpc::Get, trace, self.store.inspect(&context, request.key, request.read)).await?;
-        let record = page.records.pop().filter(|record| record.r#type() != v1::RecordType::Element);
+        let record = client_record(page.records.pop())?;
         let ttl_ms = record.as_ref().map_or(0, |record| record.expires_at_ms.saturating_sub(page.now_ms));
         Ok(Response::new(v1::InspectResponse { record, staleness_ms: page.staleness_ms, ttl_ms }))
     }

@@ -6,8 +6,10 @@
 use bytes::{Buf, BufMut, Bytes};
 use thermocline_engine::Attributes;
 use thermocline_proto::replica::v1::{FeedChange, FeedChangeKind};
+use thermocline_proto::v1::RecordType;
 
 use super::Span;
+use crate::record_type::is_string_head;
 
 /// A key range and the positions `after + 1..=through`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,8 +103,18 @@ impl<'a> Change<'a> {
             let (key, value) = (self.key.max(span.start.as_ref()), self.value.min(span.end.as_ref()));
             return (key < value).then_some(Self { key, value, ..self });
         }
-        let value = if keys_only { &[] } else { self.value };
-        span.contains(self.key).then_some(Self { value, ..self })
+        let change = span.contains(self.key).then_some(self)?;
+        if !keys_only {
+            return Some(change);
+        }
+        // Only the value would tell the head of a string from that of a collection.
+        let is_string =
+            RecordType::try_from(i32::from(change.record_type)).is_ok_and(|of| is_string_head(of, change.value));
+        Some(Self {
+            value: &[],
+            record_type: if is_string { RecordType::Plain as u8 } else { change.record_type },
+            ..change
+        })
     }
 
     /// A copy, so that a slow consumer keeps no frame in memory.

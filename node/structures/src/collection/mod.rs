@@ -38,6 +38,7 @@ use crate::layout::{ELEMENT_OVERHEAD_BYTES, Header, Type, element_key};
 use crate::limits::{
     MAX_ELEMENTS, MAX_INLINE_BYTES, MAX_INLINE_ELEMENTS, MAX_INLINE_FIELDS, MAX_KEY_BYTES, MAX_UNSPILLED_ELEMENTS,
 };
+use crate::string::is_string;
 use crate::transaction::Transaction;
 use crate::wire::{put_bytes, take_bytes};
 use crate::{Entry, Kind, parse_integer};
@@ -97,7 +98,7 @@ impl Collection {
     }
 
     pub(crate) fn decode(tx: &mut Transaction<'_>, key: &Bytes, mut head: Entry) -> Result<Self> {
-        ensure(head.kind == Kind::Collection, Error::WRONG_TYPE)?;
+        ensure(head.kind == Kind::Collection && !is_string(&head), Error::WRONG_TYPE)?;
         let header = Header::decode(&mut head.value).ok_or(Error::CORRUPT)?;
         if header.generation.is_none() {
             tx.hold(header.len, 0)?;

@@ -9,8 +9,10 @@ use crate::collection::{Collection, Item, Score};
 use crate::command::{Command, adds, read};
 use crate::error::{Error, Result, ensure};
 use crate::layout::Type;
+use crate::limits::{COPY_DISCOUNT, MAX_VALUE_BYTES};
 use crate::portable::Element;
-use crate::rdb::{self, Value};
+use crate::rdb::{self, LargeStringReader, LargeStringWriter, Value};
+use crate::string::{MAX_READ_BYTES, StringValue, Writer, is_string};
 use crate::transaction::Transaction;
 use crate::{Entry, Kind, Reply, parse_integer};
 
@@ -23,15 +25,17 @@ const MAX_HELD_BYTES: usize = 4 << 20;
 const MAX_HELD_ITEMS: usize = 100_000;
 
 pub(super) const COMMANDS: &[Command] = &[
-    read("dump", 2, dump)
-        .differs("The payload is not compressed, and has the oldest RDB version that holds the value."),
+    read("dump", 2, dump).differs(
+        "The payload has the oldest RDB version that holds the value. Only a sparse string over 8 MiB is compressed.",
+    ),
     adds("restore", -4, restore)
         .differs("Ignores `IDLETIME` and `FREQ`. Refuses module types and arrays, and drops the ids of `XADD IDMP`."),
 ];
 
 /// The value in a payload.
-enum Restored {
+enum Restored<'a> {
     String(Bytes),
+    LargeString(LargeStringReader<'a>),
     Collection(Type, Vec<Element>),
     /// Only its start has been read.
     LargeCollection(Type),
@@ -69,8 +73,9 @@ impl RestoreOptions {
 fn dump(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let key = args.bytes()?;
     let Some(entry) = tx.get(key)? else { return Ok(Reply::Null) };
-    let payload = if entry.kind == Kind::Plain {
-        rdb::dump_string(&entry.value)
+    let payload = if is_string(&entry) {
+        let string = StringValue::decode(tx, key, entry)?;
+        if string.is_large() { dump_large_string(tx, string)? } else { rdb::dump_string(&string.read_all(tx)?) }
     } else {
         let collection = Collection::decode(tx, key, entry)?;
         let elements = elements(tx, &collection)?;
@@ -94,6 +99,20 @@ fn elements(tx: &mut Transaction<'_>, collection: &Collection) -> Result<Vec<Ele
     collection.items(tx)?.into_iter().map(element).collect()
 }
 
+fn dump_large_string(tx: &mut Transaction<'_>, mut string: StringValue) -> Result<Bytes> {
+    let mut payload = LargeStringWriter::new(string.len(), string.value_bytes());
+    let bytes = payload.expected_bytes(string.value_bytes());
+    ensure(bytes <= MAX_READ_BYTES, Error::REPLY_TOO_LARGE)?;
+    tx.hold(0, bytes)?;
+    tx.charge(0, bytes)?;
+    tx.before_long_work()?;
+    string.visit(tx, 0..usize::MAX, |_, extent| {
+        payload.push(extent);
+        Ok(true)
+    })?;
+    Ok(payload.finish())
+}
+
 fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, ttl, payload) = (args.bytes()?, args.bytes()?, args.bytes()?);
     let (options, exists) = (RestoreOptions::parse(args)?, tx.metadata(key)?.is_some());
@@ -108,6 +127,7 @@ fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         _ if has_expired && exists => tx.delete(key)?,
         _ if has_expired => {}
         Restored::String(value) => tx.put(key, Entry::new(Kind::Plain, value, expires_at_ms))?,
+        Restored::LargeString(reader) => restore_large_string(tx, key, reader, expires_at_ms)?,
         Restored::Collection(Type::Hash, fields) => drop(Collection::store_fields(tx, key, fields, expires_at_ms)?),
         Restored::Collection(of, elements) => drop(Collection::store(tx, key, of, items(of, elements), expires_at_ms)?),
         Restored::LargeCollection(of) => restore_large_collection(tx, key, of, payload, expires_at_ms)?,
@@ -115,8 +135,32 @@ fn restore(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     Ok(Reply::OK)
 }
 
-fn parse(tx: &mut Transaction<'_>, key: &Bytes, payload: &[u8]) -> Result<Restored> {
+fn restore_large_string(
+    tx: &mut Transaction<'_>,
+    key: &Bytes,
+    mut from: LargeStringReader<'_>,
+    expires_at_ms: u64,
+) -> Result<()> {
+    tx.charge(0, from.len() / COPY_DISCOUNT)?;
+    let (mut string, stored) = (Writer::new(tx, key, from.len())?, tx.stored(key));
+    let head = tx.bulk(&stored, |tx| {
+        loop {
+            string.push(tx, from.next_extent().ok_or(BAD_FORMAT)?)?;
+            if from.is_done() {
+                return string.finish(tx);
+            }
+        }
+    })?;
+    tx.put(key, head.entry(expires_at_ms))
+}
+
+fn parse<'a>(tx: &mut Transaction<'_>, key: &Bytes, payload: &'a [u8]) -> Result<Restored<'a>> {
     tx.charge(0, payload.len())?;
+    if tx.is_v3()
+        && let Some(reader) = LargeStringReader::open(payload)
+    {
+        return Ok(Restored::LargeString(reader));
+    }
     let (mut elements, mut bytes, mut large, can_load) = (Vec::new(), 0, None, Collection::can_load(tx, key));
     let value = read_payload(tx, payload, &mut |tx, of, element| {
         tx.hold(1, element.name.len() + element.value.len())?;
@@ -152,7 +196,7 @@ fn read_payload(
     tx: &mut Transaction<'_>,
     payload: &[u8],
     sink: &mut dyn FnMut(&mut Transaction<'_>, Type, Element) -> Result<()>,
-) -> Result<Restored> {
+) -> Result<Restored<'static>> {
     let (is_v3, mut sunk) = (tx.is_v3(), Ok(()));
     // Version 3 keeps the expired fields until it stores the hash, so that one without any other is no error.
     let now_ms = if is_v3 { 0 } else { tx.now_ms.unsigned_abs() };
@@ -162,6 +206,7 @@ fn read_payload(
     });
     sunk?;
     match parsed {
+        Ok(Value::String(value)) if value.len() > MAX_VALUE_BYTES => Err(Error::VALUE_TOO_LARGE),
         Ok(Value::String(value)) => Ok(Restored::String(value)),
         Ok(Value::Collection { of }) => Ok(Restored::Collection(of, Vec::new())),
         Err(rdb::Error::TooLarge) if is_v3 => Err(TOO_MUCH_STATE),
@@ -176,7 +221,7 @@ fn read_payload(
     }
 }
 
-fn collection(of: Type, mut elements: Vec<Element>) -> Result<Restored> {
+fn collection(of: Type, mut elements: Vec<Element>) -> Result<Restored<'static>> {
     let mut names = BTreeSet::new();
     let is_valid = of == Type::List || elements.iter().all(|element| names.insert(element.name.as_ref()));
     ensure(is_valid && !elements.is_empty(), BAD_FORMAT)?;

@@ -7,8 +7,9 @@ use crate::collection::Collection;
 use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, ensure};
 use crate::keys::DATABASES;
+use crate::string::{StringValue, is_string};
 use crate::transaction::Transaction;
-use crate::{Entry, Kind, Reply, type_name};
+use crate::{Entry, Reply, type_name};
 
 const REWRITES: &str = "Rewrites every element of a collection.";
 const SAME_KEY: Error = Error::new("ERR source and destination objects are the same");
@@ -118,8 +119,9 @@ fn duplicate(tx: &mut Transaction<'_>, from: &Bytes, entry: Entry, to: Destinati
     if !to.replace && tx.in_database(to.database, |tx| tx.metadata(to.name))?.is_some() {
         return Ok(false);
     }
-    if entry.kind == Kind::Plain {
-        tx.in_database(to.database, |tx| tx.put(to.name, entry))?;
+    if is_string(&entry) {
+        let source = StringValue::decode(tx, from, entry)?;
+        tx.in_database(to.database, |tx| source.copy_to(tx, to.name))?;
     } else {
         let source = Collection::decode(tx, from, entry)?;
         tx.in_database(to.database, |tx| source.copy_to(tx, to.name))?;

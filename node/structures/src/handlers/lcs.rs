@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 
+use super::strings::value_of;
+use crate::Reply;
 use crate::args::Args;
 use crate::command::{Command, read};
 use crate::error::{Error, Result, ensure};
+use crate::string::is_string;
 use crate::transaction::Transaction;
-use crate::{Kind, Reply};
 
 pub(super) const COMMANDS: &[Command] =
     &[read("lcs", -3, lcs).keys_to(2).differs("The product of the two lengths is limited to about 32 million.")];
@@ -50,8 +52,8 @@ fn lcs(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 
 fn string(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Bytes> {
     let Some(entry) = tx.get(key)? else { return Ok(Bytes::new()) };
-    ensure(entry.kind == Kind::Plain, Error::new("ERR The specified keys must contain string values"))?;
-    Ok(entry.value)
+    ensure(is_string(&entry), Error::new("ERR The specified keys must contain string values"))?;
+    value_of(tx, key, entry)
 }
 
 fn run_reply(run: &[(usize, usize)], with_length: bool) -> Option<Reply> {

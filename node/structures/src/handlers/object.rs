@@ -6,6 +6,7 @@ use crate::args::Args;
 use crate::collection::Collection;
 use crate::command::{Command, read};
 use crate::error::{Error, Result, ensure};
+use crate::string::{StringValue, is_string};
 use crate::subcommands::{Subcommand, run};
 use crate::transaction::Transaction;
 use crate::{Kind, Reply, parse_integer};
@@ -45,8 +46,8 @@ fn encoding(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Option<&'static str
     Ok(Some(match entry.kind {
         Kind::Plain if parse_integer(&entry.value).is_some() => "int",
         Kind::Plain if entry.value.len() <= MAX_EMBEDDED_BYTES => "embstr",
-        Kind::Plain => "raw",
-        Kind::Collection | Kind::Element => Collection::decode(tx, key, entry)?.encoding(),
+        _ if is_string(&entry) => "raw",
+        _ => Collection::decode(tx, key, entry)?.encoding(),
     }))
 }
 
@@ -57,7 +58,7 @@ fn usage(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     }
     Ok(match tx.get(key)? {
         None => Reply::Null,
-        Some(entry) if entry.kind == Kind::Plain => Reply::count(key.len() + entry.value.len()),
+        Some(entry) if is_string(&entry) => Reply::count(StringValue::decode(tx, key, entry)?.stored_bytes()),
         Some(entry) => Reply::count(Collection::decode(tx, key, entry)?.estimated_bytes()),
     })
 }

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use super::strings::value_if_string;
+use crate::Reply;
 use crate::args::Args;
 use crate::collection::{Collection, Score, Window, bare};
 use crate::command::MovableKeys::Found;
@@ -10,7 +12,6 @@ use crate::error::{Error, Result, ensure};
 use crate::layout::Type;
 use crate::number::parse_double;
 use crate::transaction::Transaction;
-use crate::{Kind, Reply};
 
 const DIFFERENCES: &str = "`ALPHA` compares bytes, whatever the locale.";
 const PATTERNS: Error = Error::new("ERR SORT does not support BY and GET patterns that name other keys");
@@ -132,7 +133,7 @@ fn look_up(tx: &mut Transaction<'_>, pattern: &[u8], element: &Bytes) -> Result<
     let name = Bytes::from([prefix, element, suffix.unwrap_or(rest)].concat());
     tx.context.options.authorize(&name, false)?;
     let Some(field) = field else {
-        return Ok(tx.get(&name)?.filter(|entry| entry.kind == Kind::Plain).map(|entry| entry.value));
+        return value_if_string(tx, &name);
     };
     let value = tx.transient(|tx| match Collection::open(tx, &name, Type::Hash) {
         Err(error) if error == Error::WRONG_TYPE => Ok(None),

@@ -8,8 +8,8 @@ use crate::args::Args;
 use crate::command::{Command, adds, frees, read};
 use crate::error::{Error, Result, VALUE_EXCEEDED, ensure};
 use crate::field_expiry::key_expiry;
-use crate::limits::MAX_VALUE_BYTES;
 use crate::number::{add_decimals, index_range, parse_double, parse_integer};
+use crate::string::{StringValue, entry_for, is_string};
 use crate::transaction::Transaction;
 use crate::{Entry, Kind, Reply};
 
@@ -17,7 +17,7 @@ pub(super) const COMMANDS: &[Command] = &[
     adds("append", 3, append),
     adds("decr", 2, |tx, mut args| increment(tx, args.bytes()?, -1)),
     adds("decrby", 3, decrby),
-    read("get", 2, |tx, mut args| Ok(value_reply(load(tx, args.bytes()?)?))),
+    read("get", 2, |tx, mut args| load(tx, args.bytes()?).map(value_reply)),
     frees("getdel", 2, getdel),
     frees("getex", -2, getex),
     read("getrange", 4, getrange),
@@ -33,25 +33,48 @@ pub(super) const COMMANDS: &[Command] = &[
     adds("setex", 4, |tx, args| setex(tx, args, Time::SECONDS)),
     adds("setnx", 3, msetnx),
     adds("setrange", 4, setrange),
-    read("strlen", 2, |tx, mut args| Ok(Reply::count(load_or(tx, args.bytes()?, "")?.value.len()))),
+    read("strlen", 2, |tx, mut args| Ok(Reply::count(StringValue::open(tx, args.bytes()?)?.len()))),
     read("substr", 4, getrange),
 ];
 
 /// Redis fails beyond this size too, so the error must not discard a script or `MULTI` block.
 const REDIS_MAX_STRING_BYTES: usize = 512 << 20;
 
-pub(super) fn plain(value: &Bytes) -> Entry {
-    Entry::new(Kind::Plain, value.clone(), 0)
+/// The whole value of a string's record.
+pub(super) fn value_of(tx: &mut Transaction<'_>, key: &Bytes, entry: Entry) -> Result<Bytes> {
+    StringValue::decode(tx, key, entry)?.read_all(tx)
 }
 
-pub(super) fn load(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Option<Entry>> {
-    let entry = tx.get(key)?;
-    ensure(entry.as_ref().is_none_or(|entry| entry.kind == Kind::Plain), Error::WRONG_TYPE)?;
-    Ok(entry)
+/// The value of a key. `None` also if it is of another type.
+pub(super) fn value_if_string(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Option<Bytes>> {
+    tx.get(key)?.filter(is_string).map(|entry| value_of(tx, key, entry)).transpose()
 }
 
-pub(super) fn load_or(tx: &mut Transaction<'_>, key: &Bytes, default: &'static str) -> Result<Entry> {
-    Ok(load(tx, key)?.unwrap_or_else(|| plain(&default.into())))
+/// A string of any form as a plain record.
+fn load(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Option<Entry>> {
+    load_unless_large(tx, key, None)
+}
+
+/// As [`load`]. With an `error`, it fails instead of reading a large string.
+pub(super) fn load_unless_large(tx: &mut Transaction<'_>, key: &Bytes, error: Option<Error>) -> Result<Option<Entry>> {
+    match tx.get(key)? {
+        Some(entry) if entry.kind != Kind::Plain => {
+            let (expires_at_ms, string) = (entry.expires_at_ms, StringValue::decode(tx, key, entry)?);
+            error.filter(|_| string.is_large()).map_or(Ok(()), Err)?;
+            Ok(Some(Entry::new(Kind::Plain, string.read_all(tx)?, expires_at_ms)))
+        }
+        entry => Ok(entry),
+    }
+}
+
+fn load_number(tx: &mut Transaction<'_>, key: &Bytes, invalid: Error) -> Result<Entry> {
+    Ok(load_unless_large(tx, key, Some(invalid))?.unwrap_or_else(|| Entry::new(Kind::Plain, "0".into(), 0)))
+}
+
+/// Replaces the value of a key, and removes its expiry.
+fn store(tx: &mut Transaction<'_>, key: &Bytes, value: &Bytes) -> Result<()> {
+    let entry = entry_for(tx, key, value)?;
+    tx.put(key, entry)
 }
 
 fn value_reply(entry: Option<Entry>) -> Reply {
@@ -84,7 +107,7 @@ impl<'a> ExpiryOption<'a> {
 }
 
 fn set(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
-    let (key, mut entry) = (args.bytes()?, plain(args.bytes()?));
+    let (key, value) = (args.bytes()?, args.bytes()?);
     let (mut must_exist, mut get, mut expiry) = (None, false, ExpiryOption::default());
     while args.more() {
         if let Ok(exists) = args.choice(&[("nx", false), ("xx", true)]) {
@@ -104,6 +127,7 @@ fn set(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     if must_exist == Some(previous.is_none()) {
         return Ok(value_reply(previous.filter(|_| get)));
     }
+    let mut entry = entry_for(tx, key, value)?;
     if keep_ttl && let Some(previous) = &previous {
         entry.expires_at_ms = key_expiry(previous);
     }
@@ -116,7 +140,8 @@ fn set(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 
 fn setex(tx: &mut Transaction<'_>, mut args: Args<'_>, time: Time) -> Result<Reply> {
     let (key, deadline) = (args.bytes()?, time.positive_deadline(args.bytes()?, tx.now_ms, args.command)?);
-    put_until(tx, key, plain(args.bytes()?), deadline)?;
+    let entry = entry_for(tx, key, args.bytes()?)?;
+    put_until(tx, key, entry, deadline)?;
     Ok(Reply::OK)
 }
 
@@ -126,13 +151,14 @@ fn getex(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
         expiry.parse_one(&mut args, "persist")?;
     }
     let deadline = expiry.deadline(tx.now_ms, args.command)?;
-    let Some(entry) = load(tx, key)? else { return Ok(Reply::Null) };
+    let Some(entry) = tx.get(key)? else { return Ok(Reply::Null) };
+    let value = value_of(tx, key, entry.clone())?;
     match deadline {
-        Some(deadline) => put_until(tx, key, entry.clone(), deadline)?,
-        None if expiry.flag && entry.expires_at_ms != 0 => tx.put(key, plain(&entry.value))?,
+        Some(deadline) => put_until(tx, key, entry, deadline)?,
+        None if expiry.flag && entry.expires_at_ms != 0 => tx.put(key, Entry { expires_at_ms: 0, ..entry })?,
         None => {}
     }
-    Ok(Reply::Bulk(entry.value))
+    Ok(Reply::Bulk(value))
 }
 
 fn getdel(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
@@ -145,17 +171,17 @@ fn getdel(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 fn getset(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let key = args.bytes()?;
     let previous = load(tx, key)?;
-    tx.put(key, plain(args.bytes()?))?;
+    store(tx, key, args.bytes()?)?;
     Ok(value_reply(previous))
 }
 
 fn mget(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
-    let values = args.rest.iter().map(|key| Ok(value_reply(tx.get(key)?.filter(|entry| entry.kind == Kind::Plain))));
+    let values = args.rest.iter().map(|key| value_if_string(tx, key).map(Reply::optional));
     values.collect::<Result<_>>().map(Reply::Array)
 }
 
 fn mset(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
-    args.pairs()?.iter().try_for_each(|[key, value]| tx.put(key, plain(value)))?;
+    args.pairs()?.iter().try_for_each(|[key, value]| store(tx, key, value))?;
     Ok(Reply::OK)
 }
 
@@ -170,42 +196,36 @@ fn msetnx(tx: &mut Transaction<'_>, args: Args<'_>) -> Result<Reply> {
 }
 
 fn append(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
-    let key = args.bytes()?;
-    let entry = load_or(tx, key, "")?;
-    overwrite(tx, key, &entry, entry.value.len(), args.bytes()?)
+    let string = StringValue::open(tx, args.bytes()?)?;
+    overwrite(tx, string.len(), args.bytes()?, string)
 }
 
 fn setrange(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, offset, patch) = (args.bytes()?, args.integer()?, args.bytes()?);
     let offset = usize::try_from(offset).map_err(|_| Error::new("ERR offset is out of range"))?;
-    let entry = load_or(tx, key, "")?;
-    if patch.is_empty() { Ok(Reply::count(entry.value.len())) } else { overwrite(tx, key, &entry, offset, patch) }
+    let string = StringValue::open(tx, key)?;
+    if patch.is_empty() { Ok(Reply::count(string.len())) } else { overwrite(tx, offset, patch, string) }
 }
 
 /// Writes `patch` at `offset`, padding with zero bytes, and replies with the new length.
-fn overwrite(tx: &mut Transaction<'_>, key: &Bytes, entry: &Entry, offset: usize, patch: &[u8]) -> Result<Reply> {
+fn overwrite(tx: &mut Transaction<'_>, offset: usize, patch: &[u8], string: StringValue) -> Result<Reply> {
     const BEYOND_REDIS_LIMIT: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
-    let end = offset.saturating_add(patch.len());
-    let len = end.max(entry.value.len());
-    ensure(len <= REDIS_MAX_STRING_BYTES, Error::new(if tx.is_v2() { BEYOND_REDIS_LIMIT } else { VALUE_EXCEEDED }))?;
-    ensure(len <= MAX_VALUE_BYTES, Error::VALUE_TOO_LARGE)?;
-    let mut value = Vec::with_capacity(len);
-    value.extend_from_slice(entry.value.get(..offset).unwrap_or(&entry.value));
-    value.resize(offset, 0);
-    value.extend_from_slice(patch);
-    value.extend_from_slice(entry.value.get(end..).unwrap_or_default());
-    tx.put(key, Entry { value: value.into(), ..*entry })?;
+    let len = offset.saturating_add(patch.len()).max(string.len());
+    let limit = REDIS_MAX_STRING_BYTES.max(string.len());
+    ensure(len <= limit, Error::new(if tx.is_v2() { BEYOND_REDIS_LIMIT } else { VALUE_EXCEEDED }))?;
+    string.write(tx, len, &[(offset, patch)])?;
     Ok(Reply::count(len))
 }
 
 fn getrange(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, start, stop) = (args.bytes()?, args.integer()?, args.integer()?);
-    let value = load_or(tx, key, "")?.value;
+    let string = StringValue::open(tx, key)?;
     if stop < start && start < 0 {
         return Ok(Reply::bulk(""));
     }
     // Unlike in LRANGE, an end before the first byte means the first byte.
-    Ok(Reply::Bulk(value.slice(index_range(start, stop.max(-(value.len() as i64)), value.len()))))
+    let range = index_range(start, stop.max(-(string.len() as i64)), string.len());
+    string.read(tx, range).map(Reply::Bulk)
 }
 
 fn decrby(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
@@ -214,7 +234,7 @@ fn decrby(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 }
 
 fn increment(tx: &mut Transaction<'_>, key: &Bytes, delta: i64) -> Result<Reply> {
-    let entry = load_or(tx, key, "0")?;
+    let entry = load_number(tx, key, Error::NOT_INTEGER)?;
     let sum = parse_integer(&entry.value).ok_or(Error::NOT_INTEGER)?.checked_add(delta).ok_or(Error::OVERFLOW)?;
     tx.put(key, Entry { value: sum.to_string().into(), ..entry })?;
     Ok(Reply::Integer(sum))
@@ -222,7 +242,7 @@ fn increment(tx: &mut Transaction<'_>, key: &Bytes, delta: i64) -> Result<Reply>
 
 fn incrbyfloat(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, delta) = (args.bytes()?, args.bytes()?);
-    let entry = load_or(tx, key, "0")?;
+    let entry = load_number(tx, key, Error::NOT_FLOAT)?;
     ensure(parse_double(&entry.value).is_some() && parse_double(delta).is_some(), Error::NOT_FLOAT)?;
     let sum = Bytes::from(add_decimals(&entry.value, delta).ok_or(NOT_FINITE)?);
     tx.put(key, Entry { value: sum.clone(), ..entry })?;

@@ -8,7 +8,7 @@ use crc::{Digest, Table};
 use super::checksum::CHECKSUM;
 use super::{Dropped, Error, Result, Unsupported, check};
 
-/// A longer string is skipped. It exceeds the limit of a value, because a string can pack many elements.
+/// A longer name or element is skipped. It exceeds the limit of an element, because a string can pack many elements.
 const MAX_STRING_BYTES: u64 = 32 << 20;
 /// Strings are read in chunks, so that a corrupt length allocates no more than the input has.
 const CHUNK_BYTES: u64 = 64 << 10;
@@ -93,17 +93,26 @@ impl<R: Read> Input<R> {
 
     /// A string in any encoding. One that is too long reads as empty, and sets [`Self::unsupported`].
     pub(super) fn string(&mut self) -> Result<Bytes> {
+        self.string_within(MAX_STRING_BYTES)
+    }
+
+    /// As [`string`](Self::string), with another limit on the length.
+    pub(super) fn string_within(&mut self, limit: u64) -> Result<Bytes> {
         match self.byte()? {
             0xc0 => Ok(i8::from_le_bytes(self.array()?).to_string().into()),
             0xc1 => Ok(i16::from_le_bytes(self.array()?).to_string().into()),
             0xc2 => Ok(i32::from_le_bytes(self.array()?).to_string().into()),
-            0xc3 => self.compressed(),
-            first => self.number_from(first).and_then(|len| self.bytes(len)),
+            0xc3 => self.compressed(limit),
+            first => self.number_from(first).and_then(|len| self.bytes_within(len, limit)),
         }
     }
 
     pub(super) fn bytes(&mut self, len: u64) -> Result<Bytes> {
-        if len > MAX_STRING_BYTES {
+        self.bytes_within(len, MAX_STRING_BYTES)
+    }
+
+    fn bytes_within(&mut self, len: u64, limit: u64) -> Result<Bytes> {
+        if len > limit {
             return self.skip_oversized(len);
         }
         self.reserve(len)?;
@@ -126,14 +135,14 @@ impl<R: Read> Input<R> {
         }
     }
 
-    fn compressed(&mut self) -> Result<Bytes> {
+    fn compressed(&mut self, limit: u64) -> Result<Bytes> {
         let (stored, len) = (self.number()?, self.number()?);
         check(len / MAX_LZF_RATIO <= stored, "compressed string")?;
-        if len > MAX_STRING_BYTES {
+        if len > limit {
             return self.skip_oversized(stored);
         }
         self.reserve(len)?;
-        let bytes = lzf::decompress(&self.bytes(stored)?, len as usize).ok();
+        let bytes = lzf::decompress(&self.bytes_within(stored, limit)?, len as usize).ok();
         bytes.filter(|bytes| bytes.len() as u64 == len).map(Bytes::from).ok_or(Error::Corrupt("compressed string"))
     }
 

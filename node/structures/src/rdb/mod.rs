@@ -9,6 +9,7 @@ mod file;
 mod file_writer;
 mod hashes;
 mod input;
+mod large_string;
 mod libraries;
 mod output;
 mod packed;
@@ -28,6 +29,7 @@ use bytes::Bytes;
 
 pub use self::file::{FileReader, HEADER_BYTES, Key, Record, is_header};
 pub use self::file_writer::{FileWriter, KeyHeader};
+pub(crate) use self::large_string::{LargeStringReader, LargeStringWriter};
 pub use self::libraries::Libraries;
 pub use self::output::Encoding;
 pub(crate) use self::payload::{dump_collection, dump_string, parse_value};
@@ -67,8 +69,8 @@ pub enum Unsupported {
     /// A payload with metadata that its module does not allow a server to ignore.
     #[error("it has metadata that needs a module; copy its value with ordinary commands")]
     KeyMetadata,
-    /// A string that does not fit into a record.
-    #[error("its name, its value or one of its elements exceeds 8 MiB")]
+    /// A name, an element or a string that is too long.
+    #[error("its name or one of its elements exceeds 8 MiB, or it is a string over 512 MiB")]
     Oversized,
     /// A stream entry with too many fields.
     #[error("one of its entries has more than {} fields", streams::MAX_FIELDS)]

@@ -153,11 +153,11 @@ fn reading_continues_after_a_module_value_and_an_oversized_string() {
     let mut records = vec![tag::MODULE, 1, b'm'];
     put_number(&mut records, 0x45e2_5238_df91_2c03);
     records.extend(b"\x02\x07\x03abcd\x04abcdefgh\x05\x02{}\x00");
-    // A compressed string of 40 MB, whose bytes are never decompressed.
+    // A compressed string of 600 MB, whose bytes are never decompressed.
     records.extend([tag::STRING, 1, b'o', 0xc3]);
-    put_number(&mut records, 500_000);
-    put_number(&mut records, 40_000_000);
-    records.extend(vec![0; 500_000]);
+    put_number(&mut records, 7_000_000);
+    put_number(&mut records, 600_000_000);
+    records.extend(vec![0; 7_000_000]);
     records.extend(b"\x00\x01s\x01v");
     let found: Vec<_> = keys(&file(&records), 0).values().map(summary).collect();
     assert_eq!(

@@ -11,6 +11,7 @@ use super::tag::{self, Dialect};
 use super::{Error, Result, Sink, Unsupported, Value, check, skip};
 use crate::limits::MAX_VALUE_BYTES;
 use crate::portable::{Element, Type};
+use crate::string::MAX_STRING_BYTES;
 
 /// Leaves room for the encoding of an element record.
 const MAX_ELEMENT_BYTES: usize = MAX_VALUE_BYTES - 16;
@@ -50,10 +51,7 @@ impl<'a, R: Read> ValueReader<'a, R> {
     /// The dialect must [have](Dialect::has_type) the `encoding`.
     pub(super) fn read(mut self, encoding: u8) -> Result<Value> {
         let value = match encoding {
-            tag::STRING => match self.input.string()? {
-                string if string.len() > MAX_VALUE_BYTES => Value::Unsupported(Unsupported::Oversized),
-                string => Value::String(string),
-            },
+            tag::STRING => Value::String(self.input.string_within(MAX_STRING_BYTES as u64)?),
             tag::MODULE_PRE_RELEASE => return Err(Error::PreRelease("a module's value")),
             tag::MODULE => Value::Unsupported(Unsupported::Module(skip::module(self.input)?.0)),
             tag::REDIS_ARRAY => skip::array(self.input).map(|()| Value::Unsupported(Unsupported::Array))?,

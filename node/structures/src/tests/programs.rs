@@ -152,7 +152,7 @@ fn a_limit_discards_an_atomic_program_but_another_error_does_not() {
     database.call("SETRANGE big 8388607 x");
     database.options.atomic = true;
     for (script, cause) in [
-        ("APPEND big x", "value exceeds"),
+        (&*format!("SETRANGE {} 8388608 x", "k".repeat(4096)), "limited to 8 MiB"),
         (&["GET big"; 9].join("; "), "reply exceeds"),
         ("HRANDFIELD h -1999000", "memory limit of 64 MiB"),
         ("COPY big a; COPY big b; COPY big c; COPY big d", "changes exceed"),

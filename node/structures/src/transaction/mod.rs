@@ -25,7 +25,7 @@ use crate::limits::{
 use crate::mix::{Random, mix};
 use crate::program::Context;
 use crate::records::range;
-use crate::{Block, Effects, Entry, Kind, Output, Protocol, Publication, Records};
+use crate::{Block, Effects, Entry, Output, Protocol, Publication, Records};
 
 /// The methods in this file take stored keys, and those in [`names`] take the names that clients use.
 pub(crate) struct Transaction<'a> {
@@ -228,7 +228,7 @@ impl<'a> Transaction<'a> {
         ensure(change.as_ref().is_none_or(|entry| entry.value.len() <= MAX_VALUE_BYTES), Error::VALUE_TOO_LARGE)?;
         ensure(key.len() <= MAX_KEY_BYTES, Error::CORRUPT)?;
         // Only the last of several values for a key reaches the store.
-        let is_string = change.as_ref().is_some_and(|entry| entry.kind == Kind::Plain);
+        let is_string = change.as_ref().is_some_and(crate::string::is_string);
         let is_rewrite = self.is_v2() && is_string && self.overlay.changes.contains_key(key);
         self.charge(1, size(key, &change) / if is_rewrite { COPY_DISCOUNT } else { 1 })?;
         self.overlay.write(key, change);

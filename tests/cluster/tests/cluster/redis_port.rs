@@ -141,7 +141,7 @@ async fn the_nodes_of_a_sharded_cluster_act_as_one_server() -> Result<()> {
     let (members, largest) = ((0..300).map(|member| format!(" {member}")).collect::<String>(), "v".repeat(8 << 20));
     nodes[2].check(&[(&format!("SADD b{members}"), "300"), ("RENAME b n", "OK"), ("SISMEMBER n 299", "1")])?;
     nodes[2]
-        .check(&[(&format!("SET c {largest}"), "OK"), (&format!("SET c {largest}v"), "ERR an argument exceeds")])?;
+        .check(&[(&format!("SET c {largest}"), "OK"), (&format!("RPUSH d {largest}v"), "ERR an argument exceeds")])?;
     nodes.iter_mut().try_for_each(|node| node.check(&[("GET c", &largest), ("DBSIZE", "4")]))?;
     assert_eq!(scan_in_turn(&mut nodes)?, ["a", "c", "n", "z"]);
     nodes[0].check(&[("FLUSHALL", "OK"), ("DBSIZE", "0")])?;

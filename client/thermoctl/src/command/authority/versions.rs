@@ -9,6 +9,7 @@ use thermocline_authority_client::validation::MAX_VERSIONS;
 use thermocline_authority_client::{Change, ChangeKind, Client, Error, is_lost};
 use thermocline_client::DisplayKey;
 use thermocline_proto::v1::RecordType;
+use thermocline_structures::string;
 
 use super::failed;
 use crate::cli::VersionedKey;
@@ -18,8 +19,7 @@ use crate::output::{TextOrBase64, printable, printable_lines};
 use crate::{CommandError, ExitCode};
 
 const LOST: &str = "lost";
-const COLLECTION: &str =
-    "the key is a Redis collection, and this is its internal encoding, which may lack its elements";
+const COLLECTION: &str = "the key is a Redis collection or a string over 8 MiB, and this is its internal encoding, which may lack its elements";
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -57,7 +57,18 @@ struct Gap {
 pub(super) async fn get(context: &Context, client: &Client, arguments: &VersionedKey) -> Ended {
     let key = Bytes::from(typed_bytes(&arguments.key, arguments.base64, "key")?);
     let found = client.get(key.clone(), arguments.at).await.map_err(failed)?;
-    let version = Version::new(&found.ok_or_else(|| missing(&key, arguments.at))?);
+    let found = found.ok_or_else(|| missing(&key, arguments.at))?;
+    if let Some(length) = large_string_length(&found) {
+        return Err(CommandError::Fleet {
+            attempted: format!("reading the key {}", DisplayKey(&key)),
+            detail: format!(
+                "it holds a Redis string of {length} bytes, which exceeds the limit of 8 MiB of this command; \
+                 read it through the Redis port, or restore it from the archive"
+            ),
+            code: ExitCode::Failed,
+        });
+    }
+    let version = Version::new(&found);
     if version.collection {
         context.printer.warn(COLLECTION);
     }
@@ -110,6 +121,12 @@ pub(super) async fn history(context: &Context, client: &Client, arguments: &Vers
         )
     })?;
     Ok(ExitCode::Success)
+}
+
+/// The archive has such a string as a head and chunks.
+fn large_string_length(change: &Change) -> Option<usize> {
+    let head = string::Head::decode(&change.value).filter(|_| change.r#type() == RecordType::Collection);
+    head.filter(string::Head::is_large).map(|head| head.length())
 }
 
 fn missing(key: &[u8], version: Option<u64>) -> CommandError {

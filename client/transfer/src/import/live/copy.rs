@@ -131,18 +131,32 @@ impl Copier {
         self.copy_collection(collection, key, to).await
     }
 
+    /// A string over 8 MiB takes several pages.
     async fn copy_string(&self, key: &[u8], to: &[u8]) -> Result<Outcome, Failure> {
-        // GETRANGE bounds the reply, but returns an empty string for a missing key, which PTTL then reveals.
-        let mut read = pipe();
-        read.cmd("GETRANGE").arg(key).arg(0).arg(MAX_VALUE_BYTES).cmd("PTTL").arg(key);
-        let (value, ttl_ms): (Vec<u8>, i64) = self.source.query(&read).await?;
-        if matches!(ttl_ms, MISSING | 0) {
-            return Ok(Outcome::Gone);
+        for offset in (0..).step_by(MAX_VALUE_BYTES) {
+            // GETRANGE bounds the reply, but returns an empty string for a missing key, which PTTL then reveals.
+            let (mut read, mut write) = (pipe(), pipe());
+            read.cmd("GETRANGE").arg((key, offset, offset + MAX_VALUE_BYTES - 1)).cmd("PTTL").arg(key);
+            let (page, ttl_ms): (Vec<u8>, i64) = self.source.query(&read).await?;
+            if matches!(ttl_ms, MISSING | 0) {
+                if offset > 0 {
+                    self.write(write.cmd("DEL").arg(to)).await?;
+                }
+                return Ok(Outcome::Gone);
+            }
+            if offset == 0 {
+                write.cmd("SET").arg(to).arg(&page).arg((ttl_ms > 0).then_some(("PX", ttl_ms)));
+            } else {
+                write.cmd("SETRANGE").arg((to, offset, &page));
+                if ttl_ms > 0 {
+                    write.cmd("PEXPIRE").arg(to).arg(ttl_ms);
+                }
+            }
+            self.write(&write).await?;
+            if page.len() < MAX_VALUE_BYTES {
+                break;
+            }
         }
-        if value.len() > MAX_VALUE_BYTES {
-            return Ok(Outcome::Skipped("its value exceeds 8 MiB".to_owned()));
-        }
-        self.write(pipe().cmd("SET").arg(to).arg(value).arg((ttl_ms > 0).then_some(("PX", ttl_ms)))).await?;
         Ok(Outcome::Copied)
     }
 

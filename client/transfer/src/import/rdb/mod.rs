@@ -192,7 +192,7 @@ impl RdbSource<'_> {
             (_, Value::Collection { .. }, None) => self.expired += 1,
             (Ok((stored, name)), Value::String(value), _) => {
                 report_dropped();
-                return Ok(Some((name, Content::Small(TypedRecord { value, ..record(stored, ValueType::String) }))));
+                return Ok(Some((name, Content::string(TypedRecord { value, ..record(stored, ValueType::String) })?)));
             }
             (Ok((stored, name)), Value::Collection { of }, Some(elements)) => {
                 report_dropped();

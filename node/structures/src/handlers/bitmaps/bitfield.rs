@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
-use super::{get_bit, load_cached, parse_offset, set_bit, update};
+use super::{Windows, get_bit, parse_offset, set_bit};
 use crate::Reply;
 use crate::args::Args;
 use crate::error::{Error, Result, ensure};
 use crate::number::parse_integer;
+use crate::string::StringValue;
 use crate::transaction::Transaction;
 
 #[derive(Clone, Copy)]
@@ -56,8 +57,13 @@ impl Field {
         start + (value - start).rem_euclid(end - start)
     }
 
+    /// Its bits in a slice that starts with its first byte. The two methods below take such a slice.
+    fn local_bits(&self) -> Range<usize> {
+        self.bits.start % 8..self.bits.start % 8 + self.bits.len()
+    }
+
     fn read(&self, bitmap: &[u8]) -> i128 {
-        self.wrap(self.bits.clone().fold(0, |value, offset| value << 1 | i128::from(get_bit(bitmap, offset))))
+        self.wrap(self.local_bits().fold(0, |value, offset| value << 1 | i128::from(get_bit(bitmap, offset))))
     }
 
     /// Returns the value as stored; `None` if it overflows under [`Overflow::Fail`].
@@ -68,7 +74,7 @@ impl Field {
             Overflow::Saturate => value.clamp(values.start, values.end - 1),
             Overflow::Fail => values.contains(&value).then_some(value)?,
         };
-        for (shift, offset) in self.bits.clone().rev().enumerate() {
+        for (shift, offset) in self.local_bits().rev().enumerate() {
             set_bit(bitmap, offset, (value >> shift) & 1 == 1);
         }
         Some(value)
@@ -82,7 +88,8 @@ struct Operation {
 }
 
 impl Operation {
-    fn apply(&self, bitmap: &mut [u8]) -> Reply {
+    fn apply(&self, windows: &mut Windows) -> Reply {
+        let bitmap = windows.starting_at(self.field.bits.start);
         let previous = self.field.read(bitmap);
         let mut write = |value| self.field.write(bitmap, value, self.overflow);
         let result = match self.action {
@@ -121,10 +128,12 @@ pub(super) fn run(tx: &mut Transaction<'_>, mut args: Args<'_>, may_write: bool)
     let (key, operations) = (args.bytes()?, parse(args)?);
     tx.charge(operations.len(), 0)?;
     let writes = operations.iter().filter(|operation| !matches!(operation.action, Action::Get));
+    let fields = operations.iter().map(|operation| operation.field.bits.clone());
+    let apply = |windows: &mut Windows| Reply::Array(operations.iter().map(|one| one.apply(windows)).collect());
     let Some(end) = writes.map(|operation| operation.field.bits.end).max() else {
-        let bitmap = load_cached(tx, key)?.value;
-        return Ok(Reply::Array(operations.iter().map(|get| Reply::count(get.field.read(&bitmap))).collect()));
+        let mut bitmap = StringValue::open_bitmap(tx, key)?;
+        return Ok(apply(&mut Windows::read(tx, &mut bitmap, fields)?));
     };
     ensure(may_write, Error::new("ERR BITFIELD_RO only supports the GET subcommand"))?;
-    update(tx, key, end, |bitmap| Reply::Array(operations.iter().map(|operation| operation.apply(bitmap)).collect()))
+    Windows::update(tx, key, end, fields, apply)
 }

@@ -1,30 +1,31 @@
 //! Bitmap commands. A bitmap is a string, and bit 0 is the most significant bit of its first byte.
 
 mod bitfield;
+mod bitop;
 #[cfg(test)]
 mod tests;
+mod windows;
 
 use std::ops::Range;
 
-use bytes::Bytes;
-
-use super::strings::{load, load_or, plain};
+use self::windows::Windows;
+use crate::Reply;
 use crate::args::Args;
 use crate::command::{Command, adds, read};
 use crate::error::{Error, Result, ensure};
-use crate::limits::{COPY_DISCOUNT, MAX_VALUE_BYTES};
 use crate::number::{index_range, parse_integer};
+use crate::string::StringValue;
+use crate::string::chunk::Extent;
 use crate::transaction::Transaction;
-use crate::{Entry, Kind, Reply};
 
-const ONE_RECORD: &str = "Rewrites the whole string, which holds at most 2^26 bits.";
+const ONE_RECORD: &str = "Rewrites a bitmap of up to 8 MiB whole, apart from the zeros of a sparse one.";
 const INVALID_OFFSET: Error = Error::new("ERR bit offset is not an integer or out of range");
 
 pub(super) const COMMANDS: &[Command] = &[
     read("bitcount", -2, bitcount),
     adds("bitfield", -2, |tx, args| bitfield::run(tx, args, true)).differs(ONE_RECORD),
     read("bitfield_ro", -2, |tx, args| bitfield::run(tx, args, false)),
-    adds("bitop", -4, bitop).keys_at(2, -1),
+    adds("bitop", -4, bitop::run).keys_at(2, -1),
     read("bitpos", -3, bitpos),
     read("getbit", 3, getbit),
     adds("setbit", 4, setbit).differs(ONE_RECORD),
@@ -47,44 +48,25 @@ fn set_bit(bitmap: &mut [u8], offset: usize, bit: bool) {
     }
 }
 
-fn load_bitmap(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Bytes> {
-    Ok(load_or(tx, key, "")?.value)
-}
-
-/// Loads a bitmap to access a few bits. A Bloom filter does so many times in one script or `MULTI` block.
-fn load_cached(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Entry> {
-    let entry = tx.get_cached(key)?.unwrap_or_else(|| plain(&Bytes::new()));
-    ensure(entry.kind == Kind::Plain, Error::WRONG_TYPE).map(|()| entry)
-}
-
-/// Pads the bitmap to at least `bits`, runs `edit` on it, and writes it if it changed.
-fn update<T>(tx: &mut Transaction<'_>, key: &Bytes, bits: usize, edit: impl FnOnce(&mut [u8]) -> T) -> Result<T> {
-    let entry = load_cached(tx, key)?;
-    let len = bits.div_ceil(8).max(entry.value.len());
-    ensure(len <= MAX_VALUE_BYTES, Error::VALUE_TOO_LARGE)?;
-    tx.charge(0, len / COPY_DISCOUNT)?;
-    let mut bitmap = Vec::with_capacity(len);
-    bitmap.extend_from_slice(&entry.value);
-    bitmap.resize(len, 0);
-    let result = edit(&mut bitmap);
-    if bitmap != entry.value {
-        tx.put(key, Entry { value: bitmap.into(), ..entry })?;
-    }
-    Ok(result)
+/// The bytes that hold a range of bits.
+const fn bytes_of(bits: &Range<usize>) -> Range<usize> {
+    bits.start / 8..bits.end.div_ceil(8)
 }
 
 fn getbit(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, offset) = (args.bytes()?, parse_offset(args.bytes()?, 1)?);
-    Ok(Reply::count(get_bit(&load_cached(tx, key)?.value, offset)))
+    let byte = StringValue::open_bitmap(tx, key)?.copy(tx, offset / 8..offset / 8 + 1)?;
+    Ok(Reply::count(get_bit(&byte, offset % 8)))
 }
 
 fn setbit(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     const INVALID_BIT: Error = Error::new("ERR bit is not an integer or out of range");
     let (key, offset) = (args.bytes()?, parse_offset(args.bytes()?, 1)?);
     let bit = args.choice(&[("0", false), ("1", true)]).map_err(|_| INVALID_BIT)?;
-    update(tx, key, offset + 1, |bitmap| {
-        let previous = get_bit(bitmap, offset);
-        set_bit(bitmap, offset, bit);
+    Windows::update(tx, key, offset + 1, std::iter::once(offset..offset + 1), |windows| {
+        let byte = windows.starting_at(offset);
+        let previous = get_bit(byte, offset % 8);
+        set_bit(byte, offset % 8, bit);
         Reply::count(previous)
     })
 }
@@ -105,7 +87,7 @@ impl Span {
         Ok(Self { start, end, unit_bits })
     }
 
-    fn bits(&self, bitmap: &[u8]) -> Range<usize> {
+    fn bits(&self, bitmap: &StringValue) -> Range<usize> {
         let len = bitmap.len() * 8 / self.unit_bits;
         // As in GETRANGE, an end before the first unit means the first unit.
         let units = index_range(self.start, self.end.unwrap_or(-1).max(-(len as i64)), len);
@@ -113,9 +95,9 @@ impl Span {
     }
 }
 
-/// For each byte that overlaps `bits`: the offset of its first bit, and a mask of the bits in range that equal `bit`.
-fn matches(bitmap: &[u8], bits: Range<usize>, bit: bool) -> impl Iterator<Item = (usize, u8)> {
-    bitmap.iter().enumerate().take(bits.end.div_ceil(8)).skip(bits.start / 8).map(move |(at, byte)| {
+/// For each byte of an extent that overlaps `bits`: the offset of its first bit, and a mask of the bits in range that equal `bit`.
+fn matches((offset, bytes): Extent<'_>, bits: Range<usize>, bit: bool) -> impl Iterator<Item = (usize, u8)> {
+    bytes.iter().zip(offset..).map(move |(byte, at)| {
         let first = at * 8;
         let in_range =
             (u8::MAX >> bits.start.saturating_sub(first)) & (u8::MAX << (first + 8).saturating_sub(bits.end));
@@ -123,64 +105,50 @@ fn matches(bitmap: &[u8], bits: Range<usize>, bit: bool) -> impl Iterator<Item =
     })
 }
 
+/// The ones of an extent within `bits`. Only its first and last byte can have bits outside.
+fn count_ones((offset, bytes): Extent<'_>, bits: &Range<usize>) -> u32 {
+    let masked = |extent| matches(extent, bits.clone(), true).map(|(_, mask)| mask.count_ones()).sum::<u32>();
+    let (first, rest) = bytes.split_at(bytes.len().min(1));
+    let words = rest.split_last().map_or(&[][..], |(_, inner)| inner.as_chunks::<8>().0);
+    let last = rest.get(words.len() * 8..).unwrap_or_default();
+    let inner: u32 = words.iter().map(|word| u64::from_ne_bytes(*word).count_ones()).sum();
+    masked((offset, first)) + inner + masked((offset + bytes.len() - last.len(), last))
+}
+
 fn bitcount(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, span) = (args.bytes()?, Span::parse(args)?);
-    let bitmap = load_bitmap(tx, key)?;
+    let mut bitmap = StringValue::open(tx, key)?;
     if span.end.is_some_and(|end| end < span.start && span.start < 0) {
         return Ok(Reply::Integer(0));
     }
-    Ok(Reply::count(matches(&bitmap, span.bits(&bitmap), true).map(|(_, mask)| mask.count_ones()).sum::<u32>()))
+    let (bits, mut count) = (span.bits(&bitmap), 0);
+    bitmap.scan(tx, bytes_of(&bits), |extent| {
+        count += i64::from(count_ones(extent, &bits));
+        true
+    })?;
+    Ok(Reply::Integer(count))
 }
 
 fn bitpos(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, bit) = (args.bytes()?, args.integer()?);
     ensure(bit == 0 || bit == 1, Error::new("ERR The bit argument must be 1 or 0."))?;
     let span = Span::parse(args)?;
-    let Some(entry) = load(tx, key)? else { return Ok(Reply::Integer(-bit)) };
-    let bits = span.bits(&entry.value);
-    Ok(match matches(&entry.value, bits.clone(), bit == 1).find(|(_, mask)| *mask != 0) {
-        Some((first, mask)) => Reply::count(first + mask.leading_zeros() as usize),
-        // An open range includes the implicit zeros after the string.
-        None if bit == 0 && span.end.is_none() && !bits.is_empty() => Reply::count(bits.end),
-        None => Reply::Integer(-1),
-    })
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Operator {
-    And,
-    Or,
-    Xor,
-    Not,
-}
-
-fn bitop(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
-    use Operator::{And, Not, Or, Xor};
-    let operator = args.choice(&[("and", And), ("or", Or), ("xor", Xor), ("not", Not)])?;
-    let destination = args.bytes()?;
-    ensure(
-        operator != Not || args.rest.len() == 1,
-        Error::new("ERR BITOP NOT must be called with a single source key."),
-    )?;
-    let mut result = Vec::new();
-    for (at, key) in args.rest.iter().enumerate() {
-        let operand = tx.transient(|tx| load_bitmap(tx, key))?;
-        result.resize(result.len().max(operand.len()), if operator == And && at == 0 { u8::MAX } else { 0 });
-        tx.charge(0, result.len() - operand.len())?;
-        for (left, right) in result.iter_mut().zip(operand.iter().chain(std::iter::repeat(&0))) {
-            *left = match operator {
-                And => *left & right,
-                Or => *left | right,
-                Xor => *left ^ right,
-                Not => !right,
-            };
-        }
-    }
-    let len = result.len();
-    if len > 0 {
-        tx.put(destination, plain(&result.into()))?;
-    } else if tx.metadata(destination)?.is_some() {
-        tx.delete(destination)?;
-    }
-    Ok(Reply::count(len))
+    let Some(entry) = tx.get(key)? else { return Ok(Reply::Integer(-bit)) };
+    let mut bitmap = StringValue::decode(tx, key, entry)?;
+    let bits = span.bits(&bitmap);
+    // `next` is the first bit after the extents so far. It is zero unless an extent starts there.
+    let (mut found, mut next) = (None, bits.start);
+    bitmap.scan(tx, bytes_of(&bits), |extent @ (offset, bytes)| {
+        found = if bit == 0 && offset * 8 > next {
+            Some(next)
+        } else {
+            let matching = matches(extent, bits.clone(), bit == 1).find(|(_, mask)| *mask != 0);
+            matching.map(|(first, mask)| first + mask.leading_zeros() as usize)
+        };
+        next = (offset + bytes.len()) * 8;
+        found.is_none()
+    })?;
+    // An open range includes the implicit zeros after the string.
+    let ends_with_zero = bit == 0 && !bits.is_empty() && (next < bits.end || span.end.is_none());
+    Ok(found.or_else(|| ends_with_zero.then_some(next)).map_or(Reply::Integer(-1), Reply::count))
 }

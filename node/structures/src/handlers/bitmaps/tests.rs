@@ -5,7 +5,8 @@ fn bits_count_from_the_most_significant_one_and_keep_the_expiry() {
     let mut database = Database::default();
     assert_eq!(database.call("SET b a EX 9; SETBIT b 6 1; GET b; TTL b; GETBIT b 6; GETBIT b 99"), "+OK :0 c :9 :1 :0");
     assert_eq!((database.call("SETBIT b 6 1").as_str(), database.writes), (":1", 0));
-    assert!(database.call("SETBIT b 67108864 1").contains("8 MiB"));
+    assert_eq!(database.call("SETBIT b 4294967295 1; STRLEN b; TTL b"), ":0 :536870912 :9");
+    assert!(database.call("SETBIT b 4294967296 1").contains("out of range"));
 }
 
 #[test]

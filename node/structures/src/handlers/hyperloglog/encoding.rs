@@ -16,13 +16,14 @@ const DENSE_BYTES: usize = REGISTERS * 6 / 8;
 const MAX_SPARSE_BYTES: usize = 3000;
 const MAX_SPARSE_RANK: u8 = 32;
 const INVALID_CACHE: u64 = 1 << 63;
+pub(super) const NOT_A_SKETCH: Error = Error::new("WRONGTYPE Key is not a valid HyperLogLog string value.");
 
 pub(super) fn decode(value: &[u8]) -> Result<Sketch> {
     const CORRUPT: Error = Error::new("INVALIDOBJ Corrupted HLL object detected");
     match (value.strip_prefix(b"HYLL"), value.get(HEADER_BYTES..)) {
         (Some([DENSE, ..]), Some(body)) if body.len() == DENSE_BYTES => Ok(decode_dense(body)),
         (Some([SPARSE, ..]), Some(body)) => decode_sparse(body).ok_or(CORRUPT),
-        _ => Err(Error::new("WRONGTYPE Key is not a valid HyperLogLog string value.")),
+        _ => Err(NOT_A_SKETCH),
     }
 }
 

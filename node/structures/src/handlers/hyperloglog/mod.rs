@@ -8,7 +8,7 @@ mod tests;
 use bytes::Bytes;
 
 use self::sketch::{REGISTERS, Sketch};
-use super::strings::load;
+use super::strings::load_unless_large;
 use crate::args::Args;
 use crate::command::{Command, adds, read};
 use crate::error::Result;
@@ -22,6 +22,10 @@ pub(super) const COMMANDS: &[Command] = &[
         .differs("Does not cache the count in the value."),
     adds("pfmerge", -2, pfmerge).keys_to(-1),
 ];
+
+fn load(tx: &mut Transaction<'_>, key: &Bytes) -> Result<Option<Entry>> {
+    load_unless_large(tx, key, Some(encoding::NOT_A_SKETCH))
+}
 
 fn union(tx: &mut Transaction<'_>, keys: &[Bytes]) -> Result<Sketch> {
     let mut union = Sketch::default();

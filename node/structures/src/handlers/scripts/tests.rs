@@ -52,7 +52,8 @@ fn an_error_keeps_earlier_writes_but_not_those_of_the_failed_call() {
 
 #[test]
 fn a_limit_cannot_be_caught_and_discards_the_whole_script() {
-    for excess in ["redis.call('setrange', 'big', 9000000, 'x')", "local s = 'x' while true do s = s .. s end"] {
+    let long_name = "redis.call('xgroup', 'create', 's', string.rep('g', 2000), 0, 'mkstream')";
+    for excess in [long_name, "local s = 'x' while true do s = s .. s end"] {
         let source = format!(
             "redis.call('incr', 'n') redis.call('incr', 'n') redis.call('rpush', 'l', 'x') redis.call('publish', 'c', 'm') \
              pcall(function() {excess} end) return 'caught'"

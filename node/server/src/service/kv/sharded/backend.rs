@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use thermocline_engine::KeyRange;
-use thermocline_kv::cold;
+use thermocline_kv::visibility::client_record;
+use thermocline_kv::{KvError, PAGE_BYTES, cold};
 use thermocline_proto::v1;
 use thermocline_redis::ReadObserver;
 use thermocline_shard::host::Consistency;
@@ -47,7 +48,7 @@ impl Backend for ShardPlane {
             page
         })
         .await?;
-        Ok(v1::GetResponse { record: visible(page.records.pop()), staleness_ms: page.staleness_ms })
+        Ok(v1::GetResponse { record: visible(page.records.pop())?, staleness_ms: page.staleness_ms })
     }
 
     async fn batch_get(&self, request: Request<v1::BatchGetRequest>) -> Result<HeldBatch, Status> {
@@ -61,9 +62,7 @@ impl Backend for ShardPlane {
         }
         let read_page = |keys| async move {
             let (records, staleness_ms) = self.store.get_each(context, keys, read).await?;
-            let results =
-                records.into_iter().map(|record| v1::GetResponse { record: visible(record), staleness_ms: 0 });
-            Ok(v1::BatchGetResponse { results: results.collect(), staleness_ms })
+            Ok(v1::BatchGetResponse { results: leading_results(records)?, staleness_ms })
         };
         self.local.read_pages(&keys, size, deadline, read_page).await
     }
@@ -96,9 +95,21 @@ impl Backend for ShardPlane {
     }
 }
 
-/// `Kv` does not show the elements of collections.
-fn visible(record: Option<v1::DetailedRecord>) -> Option<v1::Record> {
-    let v1::DetailedRecord { key, value, version, .. } =
-        record.filter(|record| record.r#type() != v1::RecordType::Element)?;
-    Some(v1::Record { key, value, version })
+fn visible(record: Option<v1::DetailedRecord>) -> Result<Option<v1::Record>, KvError> {
+    Ok(client_record(record)?.map(|v1::DetailedRecord { key, value, version, .. }| v1::Record { key, value, version }))
+}
+
+/// The results for the first records, at least one. A small head of a sparse string can become megabytes.
+fn leading_results(records: Vec<Option<v1::DetailedRecord>>) -> Result<Vec<v1::GetResponse>, KvError> {
+    let (mut results, mut growth) = (Vec::with_capacity(records.len()), 0);
+    for record in records {
+        let stored_bytes = record.as_ref().map_or(0, |record| record.value.len());
+        let record = visible(record)?;
+        growth += record.as_ref().map_or(0, |record| record.value.len().saturating_sub(stored_bytes));
+        results.push(v1::GetResponse { record, staleness_ms: 0 });
+        if growth >= PAGE_BYTES {
+            break;
+        }
+    }
+    Ok(results)
 }

@@ -15,7 +15,7 @@ use thermocline_shard::operation::{Change, Update, plain};
 use thermocline_shard::program::change_of;
 use thermocline_structures::field_expiry::completed;
 use thermocline_structures::portable::{self, Element, Head, Type};
-use thermocline_structures::{Program, Protocol, keys};
+use thermocline_structures::{Program, Protocol, keys, string};
 use tonic::Status;
 
 use crate::owned_range::printable;
@@ -43,11 +43,11 @@ impl Importer<'_> {
         {
             self.plane.store.require_v2_programs().await?;
         }
-        if records.iter().any(has_deadlines) {
+        if records.iter().any(|record| has_deadlines(record) || is_large_string(record)) {
             self.plane.store.require_v3_programs().await?;
         }
         if let Some(part) = records.pop_if(|record| record.offset > 0) {
-            return self.extend(part).await;
+            return if is_large_string(&part) { self.extend_string(part).await } else { self.extend(part).await };
         }
         // Later parts read what the first one wrote.
         let bulk = is_bulk && !records.iter().any(|record| record.more);
@@ -65,7 +65,7 @@ impl Importer<'_> {
 
     /// A collection's elements must stay in the shard of its head.
     async fn shard_end(&self, record: &v1::TypedRecord) -> Result<Bytes, Status> {
-        if collection_type(record).is_none() {
+        if record.r#type() == v1::ValueType::String {
             return Ok(Bytes::new());
         }
         let route = self.plane.cluster.router.owner(&record.key).await;
@@ -86,8 +86,7 @@ impl Importer<'_> {
                 } else {
                     portable::add_command(key, of, elements)
                 };
-                let renew = vec!["PEXPIRE".into(), key.clone(), INCOMPLETE_TTL_MS.to_string().into()];
-                let replies = self.run_at(key, version, &[add, renew]).await?;
+                let replies = self.run_at(key, version, &[add, renewal(key)]).await?;
                 portable::length_after(of, stored, &replies).map_err(|cause| invalid(key, &cause))?
             }
         };
@@ -97,17 +96,46 @@ impl Importer<'_> {
         Ok(length)
     }
 
+    /// Adds a later part of a large string. Writing its elements twice is harmless.
+    async fn extend_string(&self, part: v1::TypedRecord) -> Result<u64, Status> {
+        let (key, (len, version)) = (&part.key, self.stored_string(&part).await?);
+        let commands = string::portable::write_commands(key, len, part.elements.iter().cloned().map(element));
+        let mut commands = commands.map_err(|cause| invalid(key, &cause))?;
+        commands.push(renewal(key));
+        let replies = self.run_at(key, version, &commands).await?;
+        string::portable::check_replies(&replies).map_err(|cause| invalid(key, &cause))?;
+        if !part.more {
+            self.set_final_expiry(&part, self.stored_string(&part).await?.1, false).await?;
+        }
+        Ok(part.offset + part.elements.len() as u64)
+    }
+
+    /// The length and the version of a part's large string. It has a TTL until the first attempt of its last part.
+    async fn stored_string(&self, part: &v1::TypedRecord) -> Result<(usize, u64), Status> {
+        let stored = self.plane.store.get(part.key.clone()).await?;
+        let stored = stored.filter(|stored| stored.r#type() == v1::RecordType::Collection);
+        let stored = stored.filter(|stored| stored.expires_at_ms != 0 || !part.more);
+        let found = stored.and_then(|stored| Some((string::Head::decode(&stored.value)?, stored.version)));
+        let found = found.filter(|(head, _)| head.is_large()).map(|(head, version)| (head.length(), version));
+        found.ok_or_else(|| changed(&part.key))
+    }
+
     /// Sets the final expiry. It needs its own program, because the commands after a failed one still run.
     async fn finish(&self, part: &v1::TypedRecord, length: u64) -> Result<(), Status> {
         let (key, (head, version)) = (&part.key, self.stored_head(part).await?);
         if head.element_count() != length {
             return Err(changed(key));
         }
+        self.set_final_expiry(part, version, head.has_deadlines()).await
+    }
+
+    async fn set_final_expiry(&self, part: &v1::TypedRecord, version: u64, has_deadlines: bool) -> Result<(), Status> {
+        let key = &part.key;
         let command: Vec<Bytes> = match part.expires_at_ms {
             0 => vec!["PERSIST".into(), key.clone()],
             at_ms => vec!["PEXPIREAT".into(), key.clone(), at_ms.to_string().into()],
         };
-        let end_of_load = head.has_deadlines().then(|| portable::load_command(key, []));
+        let end_of_load = has_deadlines.then(|| portable::load_command(key, []));
         let commands: Vec<_> = [command].into_iter().chain(end_of_load).collect();
         let reply = self.run_at(key, version, &commands).await?;
         match reply.strip_prefix(b"-") {
@@ -186,7 +214,7 @@ fn changes_of(records: Vec<(Bytes, v1::TypedRecord)>, random: fn() -> u64) -> Re
     let (mut changes, mut length, mut bytes) = (BTreeMap::new(), 0, 0);
     for (shard_end, record) in records {
         let mut at_ms = record.expires_at_ms;
-        let (of, key) = (collection_type(&record), record.key);
+        let (of, is_large_string, key) = (collection_type(&record), is_large_string(&record), record.key);
         let stored: Vec<Change> = if let Some(of) = of {
             let created = portable::create(&key, of, record.elements.into_iter().map(element), random(), &shard_end);
             let (count, mut entries) = created.map_err(|cause| invalid(&key, &cause))?;
@@ -195,6 +223,12 @@ fn changes_of(records: Vec<(Bytes, v1::TypedRecord)>, random: fn() -> u64) -> Re
                 *head = completed(head.clone(), at_ms);
                 at_ms = head.expires_at_ms;
             }
+            entries.into_iter().map(|(key, entry)| change_of((key, Some(entry)))).collect()
+        } else if is_large_string {
+            length = record.elements.len() as u64;
+            let elements = record.elements.into_iter().map(element).collect();
+            let created = string::portable::create(&key, elements, random(), &shard_end);
+            let entries = created.map_err(|cause| invalid(&key, &cause))?;
             entries.into_iter().map(|(key, entry)| change_of((key, Some(entry)))).collect()
         } else {
             length = 0;
@@ -214,6 +248,14 @@ fn changes_of(records: Vec<(Bytes, v1::TypedRecord)>, random: fn() -> u64) -> Re
         limits::at_most("records", "bytes as stored records", bytes, MAX_CHANGE_BYTES)?;
     }
     Ok((length, changes.into_values().collect()))
+}
+
+fn is_large_string(record: &v1::TypedRecord) -> bool {
+    record.r#type() == v1::ValueType::LargeString
+}
+
+fn renewal(key: &Bytes) -> Vec<Bytes> {
+    vec!["PEXPIRE".into(), key.clone(), INCOMPLETE_TTL_MS.to_string().into()]
 }
 
 fn collection_type(record: &v1::TypedRecord) -> Option<Type> {
