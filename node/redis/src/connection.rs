@@ -87,7 +87,7 @@ impl Connection {
         Self {
             stream,
             parser: Parser::default(),
-            command_memory: session.frontend.pool.reservation(ALLOWANCE),
+            command_memory: session.output.reservation(ALLOWANCE),
             admission: None,
             input: Input::new(Arc::clone(&session.frontend.pool), Arc::clone(&session.frontend.statistics)),
             storage: Arc::clone(&session.frontend.storage),
@@ -222,7 +222,9 @@ impl Connection {
     /// Reserves the memory of the incomplete command.
     async fn reserve_command(&mut self) -> Result<()> {
         let held = self.parser.held_bytes();
-        if held > ALLOWANCE && self.command_memory.bytes() <= ALLOWANCE && self.admission.is_none() {
+        // A command in the overdraft takes nothing from the others.
+        let is_in_pool = held > ALLOWANCE && !self.session.frontend.pool.is_oversized(held);
+        if is_in_pool && self.command_memory.bytes() <= ALLOWANCE && self.admission.is_none() {
             self.input.release();
             self.admission = Box::pin(self.session.frontend.pool.admit(held)).await;
         }
@@ -239,6 +241,7 @@ impl Connection {
 
     fn parse(&mut self) {
         self.parser.is_restricted = !self.session.is_logged_in();
+        self.parser.max_string_bytes = self.session.frontend.max_string_bytes();
         let available = self.input.buffer.len().min(LARGE_READ_BYTES);
         let mut rest = &self.input.buffer[..available];
         while !rest.is_empty() && self.session.wants_commands() {

@@ -18,6 +18,7 @@ use crate::key_counts::KeyCounts;
 use crate::libraries::LibraryCache;
 use crate::memory::Pool;
 use crate::notifications::Notifications;
+use crate::parser::MAX_ARGUMENT_BYTES;
 use crate::registry::Registry;
 use crate::session::Session;
 use crate::signals::Signals;
@@ -155,6 +156,11 @@ impl Frontend {
     /// The memory that connections hold now, and its limit.
     pub fn memory(&self) -> (usize, usize) {
         (self.pool.used(), self.pool.limit)
+    }
+
+    /// The longest string that a command may carry.
+    pub(crate) fn max_string_bytes(&self) -> usize {
+        if self.storage.runs_v3_programs() { self.pool.max_string_bytes() } else { MAX_ARGUMENT_BYTES }
     }
 
     pub(crate) fn random(&self) -> u64 {

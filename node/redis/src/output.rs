@@ -36,7 +36,7 @@ struct Tally {
 impl Output {
     pub(crate) fn new(pool: &Arc<Pool>, statistics: Arc<Statistics>) -> Self {
         // A buffer that is almost full must still have room for a small reply.
-        let memory = pool.reservation(2 * ALLOWANCE);
+        let memory = pool.reservation_with_overdraft(2 * ALLOWANCE);
         Self {
             protocol: Protocol::default(),
             is_muted: false,
@@ -48,6 +48,11 @@ impl Output {
             pool: Arc::clone(pool),
             statistics,
         }
+    }
+
+    /// Another reservation of the same connection, which shares its use of the overdraft.
+    pub(crate) fn reservation(&self, allowance: usize) -> Reservation {
+        self.memory.sibling(allowance)
     }
 
     /// Whether further commands must wait until the client has read its replies.

@@ -12,7 +12,14 @@ use crate::error::{Error, Result};
 use crate::memory::ITEM_OVERHEAD;
 
 pub(crate) const MAX_ARGUMENT_BYTES: usize = 8 << 20;
-/// The limit on a command, and on the commands of a transaction together.
+/// The limit on the values of the [`STRING_WRITERS`] that exceed [`MAX_ARGUMENT_BYTES`], together.
+pub(crate) const MAX_STRING_BYTES: usize = 64 << 20;
+/// The commands that store a value as a string, or restore one.
+const STRING_WRITERS: [&str; 10] =
+    ["append", "getset", "mset", "msetnx", "psetex", "restore", "set", "setex", "setnx", "setrange"];
+/// The payload of a string exceeds it by up to this much.
+const PAYLOAD_FRAMING_BYTES: usize = 16;
+/// The limit on the other arguments of a command, and of the commands of a transaction together.
 pub(crate) const MAX_COMMAND_BYTES: usize = 32 << 20;
 const MAX_INLINE_BYTES: usize = 64 << 10;
 const MAX_HEADER_BYTES: usize = 32;
@@ -44,12 +51,16 @@ enum State {
 pub(crate) struct Parser {
     /// Applies the limits for a client that has not logged in.
     pub(crate) is_restricted: bool,
+    /// The current limit on strings, up to [`MAX_STRING_BYTES`]. It never lowers [`MAX_ARGUMENT_BYTES`].
+    pub(crate) max_string_bytes: usize,
     state: State,
     line: Vec<u8>,
     argument: Vec<u8>,
     arguments: Vec<Bytes>,
     missing_arguments: usize,
     announced_bytes: usize,
+    /// The part of them that arguments over [`MAX_ARGUMENT_BYTES`] take.
+    large_bytes: usize,
     skipping: Option<Error>,
 }
 
@@ -116,14 +127,28 @@ impl Parser {
         self.announced_bytes += length + ITEM_OVERHEAD;
         if self.is_restricted && self.announced_bytes > MAX_ANONYMOUS_BYTES {
             self.skip(Error::fixed("NOAUTH Authentication required."));
-        } else if length > MAX_ARGUMENT_BYTES {
-            self.skip(Error::fixed("ERR an argument exceeds the limit of 8 MiB"));
-        } else if self.announced_bytes > MAX_COMMAND_BYTES {
+        } else if let Err(error) = self.check_argument(length) {
+            self.skip(error);
+        } else if self.announced_bytes > self.large_bytes + MAX_COMMAND_BYTES {
             self.skip(Error::fixed("ERR the command exceeds the limit of 32 MiB"));
         } else {
             self.argument.reserve_exact(length);
         }
         Ok(())
+    }
+
+    fn check_argument(&mut self, length: usize) -> Result<()> {
+        if length <= MAX_ARGUMENT_BYTES {
+            return Ok(());
+        }
+        let is = |command: &str| matches!(&self.arguments[..], [name, _key, ..] if name.eq_ignore_ascii_case(command.as_bytes()));
+        let limit = MAX_ARGUMENT_BYTES.max(if STRING_WRITERS.into_iter().any(is) { self.max_string_bytes } else { 0 });
+        let framing = if limit > MAX_ARGUMENT_BYTES && is("restore") { PAYLOAD_FRAMING_BYTES } else { 0 };
+        if length > limit + framing {
+            return Err(format!("ERR an argument exceeds the limit of {} MiB", limit >> 20).into());
+        }
+        self.large_bytes += length;
+        check_large_bytes(self.large_bytes, limit)
     }
 
     fn bulk(&mut self, input: &mut &[u8], missing: usize) {
@@ -150,7 +175,7 @@ impl Parser {
             self.state = State::BulkHeader;
             return Ok(None);
         }
-        (self.state, self.announced_bytes) = (State::Start, 0);
+        (self.state, self.announced_bytes, self.large_bytes) = (State::Start, 0, 0);
         Ok(Some(self.skipping.take().map_or_else(|| Ok(std::mem::take(&mut self.arguments)), Err)))
     }
 
@@ -182,6 +207,14 @@ impl Parser {
             end.is_some()
         })
     }
+}
+
+/// Checks the total of the arguments over [`MAX_ARGUMENT_BYTES`] in a command or a transaction.
+pub(crate) fn check_large_bytes(bytes: usize, limit: usize) -> Result<()> {
+    if bytes > limit + PAYLOAD_FRAMING_BYTES {
+        return Err(format!("ERR the arguments over 8 MiB together exceed the limit of {} MiB", limit >> 20).into());
+    }
+    Ok(())
 }
 
 fn header_number(line: &[u8]) -> Option<i64> {

@@ -9,7 +9,6 @@ use thermocline_structures::{Reply, events, glob_matches, keys, parse_integer};
 use super::{Session, check_name, help, keyword, map};
 use crate::Permission;
 use crate::error::{Error, Result, excerpt};
-use crate::parser::MAX_ARGUMENT_BYTES;
 use crate::slow_log::MAX_LEN;
 
 const FORMS: &[&str] = &["GET <pattern> ...", "RESETSTAT", "SET <parameter> <value> ..."];
@@ -141,7 +140,7 @@ impl Session {
             (EVICTION_POLICY, self.frontend.host.eviction_policy()),
             (EVENTS, &events::format(self.frontend.events())),
             ("port", &status.port.to_string()),
-            ("proto-max-bulk-len", &MAX_ARGUMENT_BYTES.to_string()),
+            ("proto-max-bulk-len", &self.frontend.max_string_bytes().to_string()),
             ("save", ""),
             ("timeout", "0"),
         ];

@@ -3,6 +3,7 @@
 mod access;
 mod audit;
 mod blocking;
+mod chunked_get;
 mod client;
 mod cluster;
 mod config;
@@ -81,8 +82,8 @@ impl Session {
     pub(crate) fn new(frontend: Arc<Frontend>, link: Box<dyn Link>, gate: Option<Box<dyn Gate>>) -> Self {
         let client = frontend.clients.add(link.address(), link.shutdown(), Inbox::new(&frontend.pool));
         frontend.statistics.connections.add(1);
+        let output = Output::new(&frontend.pool, Arc::clone(&frontend.statistics));
         Self {
-            output: Output::new(&frontend.pool, Arc::clone(&frontend.statistics)),
             has_quit: false,
             link,
             gate,
@@ -95,7 +96,8 @@ impl Session {
             batching: Batching::default(),
             observer: None,
             random: ChaCha8Rng::seed_from_u64(frontend.random()),
-            transaction: Transaction::new(&frontend.pool),
+            transaction: Transaction::new(&output),
+            output,
             subscriptions: Subscriptions::new(&frontend.pool, &client),
             caching: None,
             sentinel: Sentinel::default(),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use thermocline_structures::{Entry, Kind, Reply, exceeds_budget, keys, wrong_type};
 use tokio::time::Instant;
 
+use super::chunked_get::is_string_head;
 use super::programs::Unit;
 use super::{Session, count};
 use crate::Failure;
@@ -85,7 +86,7 @@ impl Session {
             observer.before_read(key);
         }
         let (kind, answered) = match class {
-            Some(Class::Get) if length == 1 => ("read", self.get_one(&batch[0].args()[0]).await),
+            Some(Class::Get) if length == 1 => ("read", self.get_one(&batch[0]).await),
             Some(Class::Get) => ("read", self.get_many(&batch[..length]).await),
             Some(Class::Read) => ("read", self.read(&batch[..length]).await),
             Some(Class::Write) | None => ("write", self.write(&batch[..length]).await),
@@ -105,8 +106,9 @@ impl Session {
     }
 
     /// Like the functions below, it returns the number of commands that it has answered. The others run again.
-    async fn get_one(&mut self, name: &Bytes) -> usize {
-        let found = match self.frontend.storage.get(keys::stored(self.database, name)).await {
+    async fn get_one(&mut self, call: &Call) -> usize {
+        let found = match self.frontend.storage.get(keys::stored(self.database, &call.args()[0])).await {
+            Ok(Some(head)) if is_string_head(&head) => return Box::pin(self.get_chunked(call, head)).await,
             Ok(found) => found,
             Err(failure) => return self.fail(1, failure.into()),
         };
@@ -118,7 +120,7 @@ impl Session {
     async fn get_many(&mut self, batch: &[Call]) -> usize {
         let keys = batch.iter().map(|call| keys::stored(self.database, &call.args()[0])).collect();
         let leading = match self.frontend.storage.get_leading(keys).await {
-            Ok(leading) if leading.is_empty() => return self.get_one(&batch[0].args()[0]).await,
+            Ok(leading) if leading.is_empty() => return self.get_one(&batch[0]).await,
             Ok(leading) => leading,
             Err(failure) => return Box::pin(self.narrow(batch, Some(failure))).await,
         };
@@ -128,11 +130,11 @@ impl Session {
         answered
     }
 
-    /// Stops at the first reply that does not fit.
+    /// Stops at the first reply that does not fit, or that needs more than its record.
     fn answer_gets(&mut self, records: impl IntoIterator<Item = Option<Entry>>) -> usize {
         let (mut answered, mut hits, mut misses) = (0, 0, 0);
         for found in records {
-            if !self.output.try_reserve(value_bytes(found.as_ref())) {
+            if found.as_ref().is_some_and(is_string_head) || !self.output.try_reserve(value_bytes(found.as_ref())) {
                 break;
             }
             let reply = match found {
@@ -151,7 +153,7 @@ impl Session {
     }
 
     /// Waits without holding the reply, so that waiting connections use no memory. The read then runs again.
-    async fn wait_for_room(&mut self, bytes: usize) -> usize {
+    pub(super) async fn wait_for_room(&mut self, bytes: usize) -> usize {
         self.batching.reply_bytes = None;
         // The memory that it lacks may be that of its unread replies.
         if self.output.revoke_credit() {
@@ -163,7 +165,7 @@ impl Session {
         }
     }
 
-    async fn read(&mut self, batch: &[Call]) -> usize {
+    pub(super) async fn read(&mut self, batch: &[Call]) -> usize {
         let (length, mut replies) = match self.execute_batch(batch).await {
             ControlFlow::Continue(replies) => (batch.len(), replies),
             ControlFlow::Break(answered) => return answered,
@@ -195,7 +197,7 @@ impl Session {
         replies.len()
     }
 
-    fn fail(&mut self, commands: usize, error: Error) -> usize {
+    pub(super) fn fail(&mut self, commands: usize, error: Error) -> usize {
         std::iter::repeat_n(error, commands).for_each(|error| self.output.push_error(error));
         commands
     }

@@ -1,7 +1,6 @@
 //! `MULTI`, `EXEC` and `WATCH`. A transaction is one program.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use thermocline_structures::{Reply, keys};
@@ -10,8 +9,9 @@ use tokio::time::Instant;
 use super::Session;
 use super::programs::{Unit, is_mapped};
 use crate::error::{Error, Result};
-use crate::memory::{ALLOWANCE, ITEM_OVERHEAD, Pool, Reservation, footprint};
-use crate::parser::MAX_COMMAND_BYTES;
+use crate::memory::{ALLOWANCE, ITEM_OVERHEAD, Reservation, footprint};
+use crate::output::Output;
+use crate::parser::{MAX_ARGUMENT_BYTES, MAX_COMMAND_BYTES, check_large_bytes};
 use crate::table::{Action, Call};
 
 /// A leader of 0.2.0 changes every token that it evicts, so a block with too many could never commit. While such a leader may exist, further
@@ -35,12 +35,14 @@ pub(super) struct Transaction {
     calls: Vec<Call>,
     watched: Watched,
     memory: Reservation,
+    /// The part of the memory that arguments over [`MAX_ARGUMENT_BYTES`] take.
+    large_bytes: usize,
 }
 
 impl Transaction {
-    pub(super) fn new(pool: &Arc<Pool>) -> Self {
-        let (calls, watched, memory) = (Vec::new(), Watched::default(), pool.reservation(ALLOWANCE));
-        Self { is_open: false, has_failed: false, has_lost_watch: false, calls, watched, memory }
+    pub(super) fn new(output: &Output) -> Self {
+        let (calls, watched, memory) = (Vec::new(), Watched::default(), output.reservation(ALLOWANCE));
+        Self { is_open: false, has_failed: false, has_lost_watch: false, calls, watched, memory, large_bytes: 0 }
     }
 
     pub(super) fn is_watching(&self) -> bool {
@@ -75,7 +77,9 @@ impl Transaction {
     }
 
     async fn reserve(&mut self, words: &[Bytes]) -> Result<()> {
-        if self.memory.bytes() + footprint(words) > MAX_COMMAND_BYTES {
+        self.large_bytes += words.iter().map(Bytes::len).filter(|len| *len > MAX_ARGUMENT_BYTES).sum::<usize>();
+        check_large_bytes(self.large_bytes, self.memory.max_string_bytes())?;
+        if self.memory.bytes() + footprint(words) > self.large_bytes + MAX_COMMAND_BYTES {
             return Err(Error::fixed("ERR the transaction exceeds the limit of 32 MiB"));
         }
         self.memory.resize(self.memory.bytes() + footprint(words)).await
@@ -88,7 +92,7 @@ impl Session {
     }
 
     pub(super) fn take_transaction(&mut self) -> Transaction {
-        std::mem::replace(&mut self.transaction, Transaction::new(&self.frontend.pool))
+        std::mem::replace(&mut self.transaction, Transaction::new(&self.output))
     }
 
     pub(super) async fn queue_in_transaction(&mut self, call: Call) {

@@ -6,6 +6,7 @@ mod commands;
 mod databases;
 mod disconnects;
 mod journal;
+mod large_strings;
 mod limits;
 mod notifications;
 mod pair;
