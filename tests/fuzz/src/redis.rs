@@ -5,6 +5,7 @@ use thermocline_structures::rdb::{self, FileReader};
 use thermocline_structures::{Memory, Options, Output, Program, Protocol, lookup, reply_len, run};
 
 const NOW_MS: u64 = 1_700_000_000_000;
+const MAX_RECORDS: usize = 1 << 14;
 
 #[derive(Default)]
 struct Database {
@@ -80,6 +81,10 @@ pub fn program(input: &[u8]) {
         if command.is_some_and(|command| command.group != "scripting" && command.name != "xload") {
             database.call(&words);
             database.elapsed_ms += 1;
+        }
+        // `BITOP NOT` can turn one bit into 512 MiB.
+        if database.memory.entries.len() > MAX_RECORDS {
+            return;
         }
     }
     database.check_round_trip();

@@ -12,6 +12,7 @@ use thermocline_client::{Client, Record, ScanOptions};
 use thermocline_harness::{Cluster, NODES, until};
 use tokio::runtime::Handle;
 
+use super::kind::MIN_SPARSE_BYTES;
 use super::{Contents, Edit, Entry, Item, Type, Value, bytes, ensure_same, live, streams, summaries, text};
 
 /// Comparisons leave out the keys with this prefix.
@@ -43,7 +44,13 @@ impl Clients {
     pub(crate) fn write(&self, key: &str, entry: &Entry) -> Result<()> {
         let written = self.retried(|redis| {
             match &entry.value {
-                Value::String(string) => cmd("SET").arg(key).arg(bytes(string)).exec(redis)?,
+                Value::String(string) => {
+                    cmd("SET").arg(key).arg(bytes(string)).exec(redis)?;
+                    // Only a bitmap command makes a string sparse.
+                    if string.len() > MIN_SPARSE_BYTES {
+                        cmd("BITOP").arg(("OR", key, key)).exec(redis)?;
+                    }
+                }
                 Value::Collection(of, items) => {
                     cmd("DEL").arg(key).exec(redis)?;
                     add(*of, key, items).exec(redis)?;

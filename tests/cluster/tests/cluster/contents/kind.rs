@@ -17,6 +17,8 @@ use super::{Entry, Item, Value};
 
 /// The start of the year 2999.
 const FAR_FUTURE_MS: u64 = 32_472_144_000_000;
+/// A longer bitmap can be sparse.
+pub(super) const MIN_SPARSE_BYTES: usize = 16 << 10;
 
 /// The type of a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,6 +72,10 @@ pub(crate) enum Kind {
     ExpiredString,
     /// A string that an open transaction has locked.
     Locked,
+    /// A bitmap whose head holds its chunks.
+    SparseString,
+    /// A string with chunk records. Scans and watches refuse it, so only the mapped keys have one.
+    LargeString,
     /// A collection that is stored in its head.
     Small(Type),
     /// A collection with element records.
@@ -88,7 +94,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The kinds of every record type of the product.
+    /// The kinds of every record type of the product, except [`Self::LargeString`].
     pub(crate) fn all() -> BTreeSet<Self> {
         let types = (0..=255).filter_map(|number| RecordType::try_from(number).ok());
         types.flat_map(Self::of_type).collect()
@@ -99,7 +105,7 @@ impl Kind {
             RecordType::Plain => vec![Self::String, Self::ExpiringString, Self::ExpiredString, Self::Locked],
             RecordType::Collection => [
                 &Type::ALL.map(Self::Small)[..],
-                &[Self::ExpiringCollection, Self::ExpiredCollection, Self::SmallFieldTtls],
+                &[Self::ExpiringCollection, Self::ExpiredCollection, Self::SmallFieldTtls, Self::SparseString],
             ]
             .concat(),
             RecordType::Element => [&Type::ALL.map(Self::Large)[..], &[Self::Orphans, Self::LargeFieldTtls]].concat(),
@@ -126,6 +132,8 @@ impl Kind {
             Self::String | Self::Locked => (Value::String(word(random)), None),
             Self::ExpiringString => (Value::String(word(random)), Some(far_ms)),
             Self::ExpiredString => (Value::String(word(random)), Some(soon_ms)),
+            Self::SparseString => (Value::String(padded(MIN_SPARSE_BYTES + small, random)), None),
+            Self::LargeString => (Value::String(padded(8 << 20, random)), None),
             Self::Small(of) => (of.value(small, random), None),
             Self::Large(of) => (of.value(large, random), None),
             Self::ExpiringCollection => (any_type.value(*[small, large].choose(random).unwrap(), random), Some(far_ms)),
@@ -153,6 +161,11 @@ fn word(random: &mut ChaCha8Rng) -> String {
         1 => format!("\u{ff}\0\r\n\"{}", random.random_range(0..1000_u32)),
         _ => format!("w{}", random.random_range(0..1000_u32)),
     }
+}
+
+/// Zeros between two numbers.
+fn padded(zeros: usize, random: &mut ChaCha8Rng) -> String {
+    format!("{}{}{}", random.random::<u32>(), "\0".repeat(zeros), random.random::<u32>())
 }
 
 /// A change to a part of an entry.
@@ -214,6 +227,9 @@ pub(crate) fn census(records: &[DetailedRecord]) -> Vec<(Kind, Bytes)> {
             RecordType::Collection if Deadlines::of_head(&record.value).is_some() => {
                 note(if large.contains(key) { Kind::LargeFieldTtls } else { Kind::SmallFieldTtls });
             }
+            RecordType::Collection if structures::string::is_head(&record.value) => {
+                note(if large.contains(key) { Kind::LargeString } else { Kind::SparseString });
+            }
             RecordType::Collection if expires => note(Kind::ExpiringCollection),
             RecordType::Collection if large.contains(key) => note(Kind::Large(type_of(record))),
             RecordType::Collection => note(Kind::Small(type_of(record))),
@@ -250,5 +266,5 @@ fn every_collection_type_of_the_product_has_a_kind() {
     let inline_head = |type_byte: u8| [1, type_byte, 0, 1];
     let names = (0..=u8::MAX).map(|byte| structures::type_name(structures::Kind::Collection, &inline_head(byte)));
     let names: Vec<_> = names.filter(|name| *name != "unknown").collect();
-    assert_eq!(names, Type::ALL.map(Type::name));
+    assert_eq!(names, [&Type::ALL.map(Type::name)[..], &["string"]].concat());
 }

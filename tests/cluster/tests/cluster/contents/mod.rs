@@ -113,9 +113,15 @@ pub(crate) fn ensure_same<T: PartialEq + Debug>(
 }
 
 pub(crate) fn text(bytes: &[u8]) -> String {
-    bytes.iter().copied().map(char::from).collect()
+    match str::from_utf8(bytes) {
+        Ok(text) if text.is_ascii() => text.to_owned(),
+        _ => bytes.iter().copied().map(char::from).collect(),
+    }
 }
 
 pub(crate) fn bytes(text: &str) -> Vec<u8> {
+    if text.is_ascii() {
+        return text.into();
+    }
     text.chars().map(|character| u8::try_from(character).unwrap()).collect()
 }

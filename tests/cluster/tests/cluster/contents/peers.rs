@@ -19,6 +19,7 @@ use thermocline_proto::replica::v1::outcome::Kind as Outcome;
 use thermocline_proto::replica::v1::shard_call::Kind as Call;
 use thermocline_proto::replica::v1::{self as wire, shard_calls_client::ShardCallsClient};
 use thermocline_proto::v1::{self, DetailedRecord, RecordType, admin_client::AdminClient};
+use thermocline_structures::string;
 use tokio::runtime::Handle;
 
 use super::{Contents, Entry, Summary, UNMODELLED, bytes, ensure_same, is_live, summaries};
@@ -214,7 +215,8 @@ impl<'a> Peers<'a> {
         ensure_same("the Authority layer", &found.collect(), &summaries(contents))?;
 
         let mut stored = self.stored(splits)?;
-        stored.retain(|record| record.r#type() != RecordType::Archived);
+        // The archive has the values of sparse strings, not their heads.
+        stored.retain(|record| record.r#type() != RecordType::Archived && !string::is_head(&record.value));
         for records in stored.chunks(FETCHED_AT_ONCE) {
             let versions = records.iter().map(|record| KeyVersion { key: record.key.clone(), version: record.version });
             let values = self.runtime.block_on(authority.fetch(versions.collect()))?;

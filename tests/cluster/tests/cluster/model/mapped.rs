@@ -19,11 +19,12 @@ impl MappedKeys {
         Ok(Self { clients: Clients::in_database(cluster, runtime, DATABASE)?, contents: Contents::new() })
     }
 
-    /// Creates or edits an empty key, one that database 0 has too, and two that are stored under their hashes.
+    /// Creates or edits an empty key, one that database 0 has too, a large string, and two that are stored under their hashes.
     pub(super) fn mutate(&mut self, random: &mut ChaCha8Rng) -> Result<()> {
         for (key, kind) in [
             (String::new(), Kind::Large(Type::Stream)),
             ("a/String".to_owned(), Kind::String),
+            ("large".to_owned(), Kind::LargeString),
             ("h".repeat(5000), Kind::Large(Type::Hash)),
             ("s".repeat(5000), Kind::ExpiringString),
         ] {

@@ -204,15 +204,15 @@ impl World<'_> {
         ensure_same("a read through the edge", &found, &summaries(&self.contents))
     }
 
-    /// Archives all keys. Strings must become stubs, and collections must stay.
+    /// Archives all keys. Plain strings must become stubs, and sparse ones and collections must stay.
     fn archive(&self, stage: &Stage) -> Result<()> {
         self.across_locks(stage, || self.peers.archive("!", "~"))?;
         self.peers.until_shipped()?;
         self.peers.archive("!", "~")?;
         let stored = census(&self.peers.stored(&self.splits())?);
-        let stubs = stored.iter().filter(|(kind, _)| *kind == Kind::Stub).count();
+        let stubs = stored.iter().filter(|(kind, _)| matches!(kind, Kind::Stub | Kind::SparseString)).count();
         let strings = summaries(&self.contents).values().filter(|summary| summary.string.is_some()).count();
-        ensure!(stubs == strings, "{stubs} of {strings} strings are stubs: {stored:?}");
+        ensure!(stubs == strings, "{stubs} of {strings} strings are stubs or sparse: {stored:?}");
         self.peers.check_archive(&self.contents, &self.splits())
     }
 }

@@ -51,7 +51,8 @@ fn a_limit_discards_the_whole_block() -> Result<()> {
     let cluster = start_small_nodes()?;
     let mut client = Client::connect(&cluster, 0)?;
     client.run(("SET", "live", "kept"))?;
-    for key in ["large", "new"] {
+    // These keys are too long to have chunk records.
+    for key in ["large", "new"].map(|start| format!("{start:k<4096}")) {
         redis::pipe().cmd("MULTI").del("live").setrange(key, 100 << 20, "x").exec(&mut client.0)?;
         let refusal = client.error("EXEC");
         assert!(refusal.contains("8 MiB"), "{refusal}");

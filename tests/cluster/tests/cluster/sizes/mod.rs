@@ -3,3 +3,4 @@
 mod collections;
 mod pipelines;
 mod splits;
+mod strings;

@@ -25,7 +25,7 @@ impl Pair {
             self.compare(&commands).with_context(|| format!("seed {seed}, pipeline {step}"))?;
             sent += commands.len();
         }
-        for key in PREFIXES.iter().flat_map(|prefix| TYPES.map(|of| format!("{prefix}:{of}"))) {
+        for key in TYPES.into_iter().chain(["bitmap"]).flat_map(|of| PREFIXES.map(|prefix| format!("{prefix}:{of}"))) {
             self.compare_key(&key.into()).with_context(|| format!("seed {seed}, final state"))?;
         }
         Ok(sent)

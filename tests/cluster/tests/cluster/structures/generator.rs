@@ -93,6 +93,7 @@ impl Generator {
         let choices = match name {
             "same" => return self.first_key.clone().unwrap(),
             "key" | "string" | "hash" | "set" | "zset" | "list" | "stream" => return self.key(name, rare && half),
+            "bitmap" => return self.key(name, false),
             // Long members share an index key.
             "member" if rare && half => return "m".repeat(1023) + self.pick("|m|ma|mb|mab|n"),
             "member" if half => return format!("m{}", self.random.random_range(0..400)),
@@ -117,6 +118,8 @@ impl Generator {
             "lex" => return self.pick("[|(").to_owned() + &self.value("member"),
             "pattern" => "*|m1*|?|m?[0-4]|*[^a-m]|m[9-5]*0|\\a*|[ab|*1*2|[]|[\\-]3",
             "bit" => return self.random.random_range(0..200).to_string(),
+            "far" => return self.far_bit().to_string(),
+            "farbyte" => return (self.far_bit() / 8).to_string(),
             "width" => "i1|u1|i5|u8|i16|u33|u63|i64|u64|x8",
             "longitude" => return self.random.random_range(-180.0..180.0).to_string(),
             "latitude" => return self.random.random_range(-60.0..60.0).to_string(),
@@ -134,6 +137,11 @@ impl Generator {
             _ => panic!("unknown placeholder ${name}"),
         };
         self.pick(choices).to_owned()
+    }
+
+    /// A bit near the start of a chunk: the second one, one of a sparse bitmap, or the first one after 8 MiB.
+    fn far_bit(&mut self) -> u32 {
+        [1_u32, 10, 10, 2048].choose(&mut self.random).unwrap() * 8 * 4096 + self.random.random_range(0..200_u32) - 100
     }
 
     fn key(&mut self, of: &str, any_type: bool) -> String {

@@ -161,12 +161,14 @@ fn all_types_arrive_with_their_ttls_and_skipped_keys_are_reported() -> Result<()
     let extras =
         ["SETRANGE huge 8388608 x", "HSETEX session EX 9999 FIELDS 1 a 1", "SET  x", "SELECT 3", "SET k v", "SELECT 0"];
     pair.valkey.pipeline(&extras.map(command))?;
+    pair.valkey.pipeline(&[vec!["RPUSH".into(), "wide".into(), vec![b'x'; 8 << 20].into()]])?;
     fill_stream(&mut pair.valkey)?;
     pair.valkey.pipeline(&[vec!["FUNCTION".into(), "LOAD".into(), LIBRARY.into()]])?;
-    expect(&mut import(), 6, &[r#""records": 51,"#, r#""skipped": 1,"#, "exceeds 8 MiB"]);
+    expect(&mut import(), 6, &[r#""records": 52,"#, r#""skipped": 1,"#, "exceeds 8 MiB"]);
     let ttl: u64 = str::from_utf8(&pair.ours.call("HTTL session FIELDS 1 a")?.items[0].text)?.parse()?;
     assert!((9000..=9999).contains(&ttl), "{ttl}");
-    assert_eq!(pair.ours.call("EXISTS huge k")?.text, b"0");
+    assert_eq!(pair.ours.call("EXISTS wide k")?.text, b"0");
+    pair.compare(&["STRLEN huge", "GETRANGE huge -2 -1"].map(command))?;
     pair.compare(&["GET ", "HGETALL session", "FCALL one 0", "SELECT 3", "GET k", "SELECT 0"].map(command))?;
     pair.compare(&STREAM_READS.map(command))?;
 
