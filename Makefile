@@ -157,7 +157,7 @@ generated: ### Check that generated files are up to date
 	@scripts/chart-readme --check
 
 shell: ### ShellCheck on the scripts
-	@programs=$$(scripts/tools shellcheck) && "$$programs/shellcheck" $(SHELL_SCRIPTS) tests/fuzz/rustc-wrapper
+	@programs=$$(scripts/tools shellcheck) && "$$programs/shellcheck" $(SHELL_SCRIPTS) tests/fuzz/rustc-wrapper node/lua/patch/cc
 
 checker: ### gofmt and go vet on the history checker
 	@scripts/checker

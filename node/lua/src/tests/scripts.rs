@@ -137,3 +137,21 @@ fn random_numbers_follow_the_seed() {
     assert_ne!(draw(1), draw(2));
     assert_values(&[("math.randomseed(0), math.random(100), math.random(101, 200)", "nil 18 175")]);
 }
+
+/// Colliding keys take consecutive slots of a table, so `pairs` returns such keys next to those inserted beside them.
+#[test]
+fn long_strings_that_differ_in_a_few_bytes_do_not_collide() {
+    for (before, after) in [(0, 600), (301, 220), (597, 2), (30, 1)] {
+        let script = format!(
+            "local keys, neighbours, previous = {{}}, 0, 0
+            for i = 1, 200 do keys[string.rep('a', {before}) .. string.char(i) .. string.rep('b', {after})] = i end
+            for _, i in pairs(keys) do
+                if math.abs(i - previous) == 1 then neighbours = neighbours + 1 end
+                previous = i
+            end
+            return neighbours"
+        );
+        let neighbours = eval(&script);
+        assert!(matches!(neighbours, Value::Integer(..50)), "{before}, {after}: {neighbours:?}");
+    }
+}

@@ -187,3 +187,24 @@ fn a_long_pipeline_of_small_writes_works_on_eight_shards() -> Result<()> {
     assert_eq!(ran, count * SHARDS.len());
     long_pipelines(cluster, 64)
 }
+
+#[suite::timed]
+#[test]
+fn a_script_builds_similar_strings_as_fast_as_dissimilar_ones() -> Result<()> {
+    const BUILD: &str = "local strings, padding = {}, string.rep('x', 250)
+        for i = 100001, 120000 do
+            local varied = string.rep(ARGV[1] == 'similar' and 100000 or i, 40)
+            strings[i] = padding .. i .. '......' .. varied
+        end
+        return 1";
+    let cluster = Cluster::start(
+        Spec::default().single_node().redis().pool(json!({"resources": {"limits": {"memory": "512Mi"}}})),
+    )?;
+    let (pids, mut client) = ([cluster.pid(NODES[0])?], Connection::open(cluster.redis(NODES[0])?)?);
+    let mut cost_of =
+        |kind: &'static str| cost(&pids, &mut client, &[["EVAL", BUILD, "0", kind].map(bytes::Bytes::from).to_vec()]);
+    let (similar, dissimilar) = (cost_of("similar")?, cost_of("dissimilar")?);
+    println!("similar strings: {similar:.0?}, dissimilar ones: {dissimilar:.0?}");
+    assert!(similar <= dissimilar.mul_f64(1.5));
+    cluster.finish()
+}
