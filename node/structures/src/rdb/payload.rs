@@ -59,7 +59,7 @@ pub fn dump_libraries(sources: &[Bytes]) -> Bytes {
 }
 
 /// Without `is_v3`, it refuses what the nodes without version 3 programs refuse, so that all replicas agree.
-pub(crate) fn parse_value(payload: &[u8], now_ms: u64, is_v3: bool, sink: Sink<'_>) -> Result<Value> {
+pub fn parse_value(payload: &[u8], now_ms: u64, is_v3: bool, sink: Sink<'_>) -> Result<Value> {
     let (mut input, version) = open(payload).ok_or(Error::Checksum)?;
     let dialect = if version >= Version::Valkey9.number() { Dialect::Valkey } else { Dialect::Redis };
     input.budget_per_element = if is_v3 { BUDGET_BYTES } else { 0 };

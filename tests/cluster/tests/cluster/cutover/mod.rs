@@ -87,11 +87,12 @@ fn a_source_under_writes_equals_the_cluster_after_leaders_and_the_link_have_fail
 fn keys_outlive_their_deadlines_until_the_stream_has_passed_them() -> Result<()> {
     let ((valkey, mut source, url), cluster) = (source()?, sharded_cluster()?);
     let mut ours = Connection::open(cluster.redis("main-1")?)?;
-    run(&mut source, &["SET loaded 1 PX 8000", "SET far 1 EX 600"])?;
+    run(&mut source, &["SET loaded 1 PX 8000", "HSETEX hash PX 8000 FIELDS 2 loaded 1 gone 1", "SET far 1 EX 600"])?;
     let mut follower = Follower::start(&cluster, &url, &[])?;
     follower.catch_up(&mut source)?;
     assert_eq!(ours.call("PEXPIRETIME far")?, source.call("PEXPIRETIME far")?);
     run(&mut source, &["SET kept 1 PX 3000", "SET extended 1 PX 3000", "SET renamed 1 PX 3000", "SET gone 1 PX 3000"])?;
+    run(&mut source, &["HSETEX hash PX 3000 FIELDS 2 f0 1 f1 1"])?;
     follower.catch_up(&mut source)?;
 
     follower.process.signal(Signal::STOP)?;
@@ -99,6 +100,7 @@ fn keys_outlive_their_deadlines_until_the_stream_has_passed_them() -> Result<()>
         ["PERSIST loaded", "INCR kept", "PERSIST kept", "EXPIRE extended 900", "RENAME renamed new", "PERSIST new"];
     // On a slow host, a key may be gone by now.
     source.pipeline(&renewals.map(command))?;
+    source.pipeline(&["HPERSIST hash FIELDS 1 loaded", "HEXPIRE hash 900 GT FIELDS 2 f0 f1"].map(command))?;
     run(&mut source, &["SET late 1 PX 500", "INCR late", "PERSIST late", "SET clock 1 PX 8000"])?;
     until("all first deadlines have passed", || source.call("EXISTS clock").is_ok_and(|reply| reply.text == b"0"));
     // It is held at the cutover.

@@ -4,7 +4,11 @@
 //! step of its own, because the cluster may have to [hold](super::deadlines) it.
 
 use bytes::Bytes;
-use thermocline_structures::{lookup, rdb};
+use thermocline_structures::{
+    lookup,
+    portable::{Element, Type},
+    rdb,
+};
 
 use super::{
     error::{Error, Result},
@@ -243,8 +247,11 @@ impl Translator<'_> {
 
     fn restore(&self, name: &Bytes, ttl: &Bytes, payload: &Bytes, options: &[Bytes]) -> Steps {
         let key = self.key(name)?;
-        let mut steps =
-            vec![Step::Delete(key.clone()), Step::Run(Write::on(&key, "RESTORE", ["0".into(), payload.clone()]))];
+        let mut steps = vec![Step::Delete(key.clone())];
+        match expiring_hash(payload) {
+            Some(fields) => steps.extend(fields.into_iter().flat_map(|field| set_field(&key, field))),
+            None => steps.push(Step::Run(Write::on(&key, "RESTORE", ["0".into(), payload.clone()]))),
+        }
         if ttl != "0" {
             let unit = if options.iter().any(|option| is(option, "absttl")) { "pxat" } else { "px" };
             steps.push(Step::Expire(key, self.deadline(unit, ttl)?));
@@ -286,6 +293,27 @@ impl Translator<'_> {
         }
         Ok(words)
     }
+}
+
+/// The fields in a payload of `DUMP`, if it holds a hash of which any has a deadline.
+fn expiring_hash(payload: &[u8]) -> Option<Vec<Element>> {
+    let mut fields = Vec::new();
+    let value = rdb::parse_value(payload, 0, true, &mut |of, element| {
+        fields.extend((of == Type::Hash).then_some(element));
+        Ok(())
+    });
+    let has_deadline = fields.iter().any(|field| field.expires_at_ms != 0);
+    (has_deadline && matches!(value, Ok(rdb::Value::Collection { .. }))).then_some(fields)
+}
+
+fn set_field(key: &Key, field: Element) -> Vec<Step> {
+    // A slice would keep all of its payload in memory.
+    let (name, at_ms) = (Bytes::copy_from_slice(&field.name), field.expires_at_ms);
+    let mut steps = vec![Step::Run(Write::on(key, "HSET", [name.clone(), field.value]))];
+    if at_ms != 0 {
+        steps.push(Step::ExpireFields { key: key.clone(), fields: vec![name], at_ms, condition: None });
+    }
+    steps
 }
 
 fn is(word: &[u8], name: &str) -> bool {
