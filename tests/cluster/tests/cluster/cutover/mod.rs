@@ -57,13 +57,14 @@ fn a_source_under_writes_equals_the_cluster_after_leaders_and_the_link_have_fail
     let (mebibytes, seed) = (setting("CUTOVER_MIB", 8), seed(0));
     let ((valkey, mut source, url), cluster) = (source()?, sharded_cluster_for(mebibytes)?);
     fill(&mut source, mebibytes, seed)?;
+    run(&mut source, &["SETRANGE a:large 9000000 end"])?;
     let (writer, leader) = (Writer::random(valkey.address, seed)?, cluster.shard_of("a")?.leader);
     let mut follower = Follower::start(&cluster, &url, &[])?;
     follower.until_it_prints(" lag ")?;
     kill(&cluster, &leader)?;
 
     follower.catch_up(&mut source)?;
-    run(&mut source, &["CLIENT KILL TYPE replica"])?;
+    run(&mut source, &["APPEND a:large more", "SETBIT m:large 80000000 1", "CLIENT KILL TYPE replica"])?;
     // The import writes through one of them at a time.
     for node in NODES {
         kill(&cluster, node)?;
