@@ -50,7 +50,7 @@ class Failover(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    client = Sentinel([(url.hostname, url.port) for url in map(urlsplit, URLS)]).master_for("demo")
+    client = Sentinel([(url.hostname or "", url.port or 0) for url in map(urlsplit, URLS)]).master_for("demo")
     while True:
         with suppress(RedisError):
             client.incr("python")
