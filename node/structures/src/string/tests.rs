@@ -124,7 +124,7 @@ fn commands_on_a_bitmap_of_512_mib_cost_what_they_touch() {
         ("BITCOUNT b; BITCOUNT b 2 -1; BITPOS b 1 2; BITPOS b 0 -1".to_owned(), ":2 :1 :4000000000 :4000000001"),
         ("BITFIELD b SET i64 4294967295 -1 GET u8 3999999996; STRLEN b".to_owned(), "*2 :0 :8 :536870920"),
         ("BITFIELD b SET i64 4294967295 0; BITCOUNT b; TYPE b".to_owned(), "*1 :-1 :2 +string"),
-        ("SETRANGE c 300003838 text; APPEND c !; GETRANGE c -6 -1".to_owned(), ":300003842 :300003843 \0text!"),
+        ("SETRANGE c 300007422 text; APPEND c !; GETRANGE c -6 -1".to_owned(), ":300007426 :300007427 \0text!"),
         ("BITOP OR d b c; BITCOUNT d".to_owned(), ":536870920 :20"),
         ("BITOP AND e d c; BITCOUNT e".to_owned(), ":536870920 :18"),
         ("RENAME b f; COPY f g; GETBIT g 9; TTL g; EXISTS b".to_owned(), "+OK :1 :1 :50 :0"),
@@ -133,7 +133,7 @@ fn commands_on_a_bitmap_of_512_mib_cost_what_they_touch() {
         assert!(database.writes <= 8, "{script}");
     }
     assert!(stored_bytes(&database) < 2000);
-    assert_eq!(chunks(&database), (14, 2));
+    assert_eq!(chunks(&database), (12, 2));
     database.call(&format!("SETBIT g {} 1", FAR + 1));
     assert_eq!((database.memory.reads, database.writes), (2, 2));
     for (command, error) in [
