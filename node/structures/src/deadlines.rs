@@ -27,6 +27,10 @@ impl DeadlineRules {
         self.refused.as_ref().filter(|(range, _)| range.contains(&at_ms)).map(|(_, reason)| reason.as_str())
     }
 
+    pub(crate) fn check(&self, at_ms: u64) -> Result<()> {
+        self.refusal(at_ms).map_or(Ok(()), |reason| Err(format!("ERR {reason}").into()))
+    }
+
     /// The program under these rules. A refused command becomes its error reply, and the others still run.
     pub fn apply(&self, code: Bytes) -> Bytes {
         if is_v2(&code) {
@@ -69,9 +73,7 @@ impl DeadlineRules {
     pub(crate) fn rewrite(&self, args: Vec<Bytes>) -> Result<Vec<Bytes>> {
         let expiry = Expiry::of(&args);
         let absolute = expiry.as_ref().filter(|expiry| !expiry.is_relative).map(|expiry| expiry.millis);
-        if let Some(reason) = loaded_deadlines(&args).chain(absolute).find_map(|at_ms| self.refusal(at_ms)) {
-            return Err(format!("ERR {reason}").into());
-        }
+        loaded_deadlines(&args).chain(absolute).try_for_each(|at_ms| self.check(at_ms))?;
         let Some((expiry, origin_ms)) = expiry.filter(|expiry| expiry.is_relative).zip(self.ttl_origin_ms) else {
             return Ok(args);
         };
@@ -105,7 +107,10 @@ pub fn sets_expiry(code: &Bytes) -> bool {
 }
 
 fn has_expiry(step: &Step) -> bool {
-    matches!(step, Step::Command(args) if Expiry::of(args).is_some() || loaded_deadlines(args).next().is_some())
+    let Step::Command(args) = step else { return false };
+    // The fields in a payload can have deadlines.
+    let has_payload = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"restore"));
+    has_payload || Expiry::of(args).is_some() || loaded_deadlines(args).next().is_some()
 }
 
 /// The deadlines of the fields that an import adds.

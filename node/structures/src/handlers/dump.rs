@@ -201,7 +201,9 @@ fn read_payload(
     // Version 3 keeps the expired fields until it stores the hash, so that one without any other is no error.
     let now_ms = if is_v3 { 0 } else { tx.now_ms.unsigned_abs() };
     let parsed = rdb::parse_value(payload, now_ms, is_v3, &mut |of, element| {
-        sunk = tx.charge(1, element.name.len() + element.value.len()).and_then(|()| sink(tx, of, element));
+        let allowed = tx.context.rules.as_ref().map_or(Ok(()), |rules| rules.check(element.expires_at_ms));
+        let charged = allowed.and_then(|()| tx.charge(1, element.name.len() + element.value.len()));
+        sunk = charged.and_then(|()| sink(tx, of, element));
         if sunk.is_ok() { Ok(()) } else { Err(rdb::Error::TooLarge) }
     });
     sunk?;

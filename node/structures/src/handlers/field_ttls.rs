@@ -108,6 +108,13 @@ fn persist(tx: &mut Transaction<'_>, hash: &mut Collection, field: Element) -> R
     Ok(had_deadline)
 }
 
+/// Opens a hash of which a command may change these fields.
+fn open_to_change(tx: &mut Transaction<'_>, key: &Bytes, names: &[Bytes]) -> Result<Collection> {
+    let mut hash = Collection::open(tx, key, Hash)?;
+    hash.unpack_for(tx, names.len())?;
+    Ok(hash)
+}
+
 /// Replies with the result of `visit` for each of the named fields, or with `missing`, and saves the hash.
 fn for_each(
     tx: &mut Transaction<'_>,
@@ -133,7 +140,7 @@ fn expire(tx: &mut Transaction<'_>, mut args: Args<'_>, time: Time) -> Result<Re
     let condition = Condition::parse(options(&mut args)?)?;
     let names = fields(args, 1, WRONG_COUNT)?;
     let deadline = time.field_deadline(amount, tx.now_ms, args.command)?;
-    let hash = Collection::open(tx, key, Hash)?;
+    let hash = open_to_change(tx, key, names)?;
     for_each(tx, hash, names, &Reply::Integer(NO_FIELD), |tx, hash, field| {
         if !condition.allows(field.expires_at_ms, deadline) {
             return Ok(Reply::Integer(0));
@@ -152,7 +159,7 @@ fn ttl(tx: &mut Transaction<'_>, mut args: Args<'_>, time: Time) -> Result<Reply
 
 fn hpersist(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, names) = (args.bytes()?, fields(args, 1, WRONG_COUNT)?);
-    let hash = Collection::open(tx, key, Hash)?;
+    let hash = open_to_change(tx, key, names)?;
     for_each(tx, hash, names, &Reply::Integer(NO_FIELD), |tx, hash, field| {
         Ok(Reply::Integer(if persist(tx, hash, field)? { 1 } else { NO_DEADLINE }))
     })
@@ -160,7 +167,7 @@ fn hpersist(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
 
 fn hgetdel(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, names) = (args.bytes()?, fields(args, 1, WRONG_COUNT)?);
-    let hash = Collection::open(tx, key, Hash)?;
+    let hash = open_to_change(tx, key, names)?;
     for_each(tx, hash, names, &Reply::Null, |tx, hash, field| {
         hash.remove(tx, [&field.name])?;
         Ok(Reply::Bulk(field.value))

@@ -26,6 +26,11 @@ fn totals(report: &Value) -> [u64; 3] {
     ["deleted", "shifted", "kept"].map(|field| shards().filter_map(|shard| shard["records"][field].as_u64()).sum())
 }
 
+/// The `DUMP` payload of Valkey 9 for a hash with one field that has this deadline.
+fn hash_payload(at_ms: u64) -> Vec<u8> {
+    thermocline_structures::rdb::seal([&b"\x16\x01\x01f\x01v"[..], &at_ms.to_le_bytes()].concat(), 80).into()
+}
+
 /// Leaves two shards a year ahead, checks what they refuse, and resets them.
 async fn future_and_reset() -> Result<(Clocks, Cluster)> {
     let (clocks, cluster) = Clocks::start(Spec::default().paused(), YEAR)?;
@@ -49,6 +54,7 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
 
     NODES.iter().try_for_each(|node| clocks.set(node, 0))?;
     let tomorrow = tomorrow()?;
+    let payload = hash_payload(tomorrow * 1000);
     let check_refusals = async || {
         for command in [
             format!("SET k/0000 w EXAT {tomorrow}"),
@@ -58,6 +64,9 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
             let reply = redis(&cluster, node, &command)?;
             ensure!(reply.starts_with("ERR") && reply.contains("thermoctl clocks reset"), "{command}: {reply}");
         }
+        let mut connection = cluster.connect(node)?;
+        let restored = redis::cmd("RESTORE").arg(("restored", 0, &payload)).exec(&mut connection);
+        ensure!(restored.as_ref().is_err_and(|error| error.to_string().contains("clocks reset")), "{restored:?}");
         let expiry = Expiry::At(UNIX_EPOCH + Duration::from_secs(tomorrow));
         for batch in [Batch::new().put("k/0000", "w"), Batch::new().put("k/0000", "w").put("z", "w")] {
             let error = client.write_expiring(batch, expiry).await.unwrap_err().to_string();
