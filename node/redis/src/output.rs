@@ -62,10 +62,10 @@ impl Output {
         self.credit.is_none_or(|credit| excess >= credit) || self.pool.used() >= self.pool.limit / 16 * 15
     }
 
-    /// Lets the replies that the client has left unread grow by this much, within half of the pool.
+    /// Lets the replies that the client has left unread grow by this much. They stay clear of the overdraft.
     pub(crate) fn grant_credit(&mut self, bytes: usize) {
         if !self.buffer.is_empty() {
-            self.credit = self.credit.map(|credit| credit.saturating_add(bytes).min(self.pool.limit / 2));
+            self.credit = self.credit.map(|credit| credit.saturating_add(bytes).min(self.pool.limit / 16 * 7));
         }
     }
 
