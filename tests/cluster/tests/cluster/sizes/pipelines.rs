@@ -79,17 +79,24 @@ fn cpu_time(pids: &[u32]) -> Result<Duration> {
     Ok(Duration::from_nanos(nanos))
 }
 
-/// The least CPU time of a few runs of a pipeline.
-fn cost(pids: &[u32], client: &mut Connection, commands: &[Command]) -> Result<Duration> {
-    let mut costs = Vec::new();
-    for _ in 0..3 {
-        let before = cpu_time(pids)?;
-        let replies = client.pipeline(commands)?;
-        costs.extend(cpu_time(pids)?.checked_sub(before));
-        let mut replies = replies.iter().flat_map(|reply| std::iter::once(reply).chain(&reply.items));
-        ensure!(replies.all(|reply| reply.tag != '-' && !reply.is_null), "a command has failed");
+/// The median CPU time of each pipeline. They take turns, so that a change in the machine's speed affects all.
+fn costs_of(pids: &[u32], client: &mut Connection, pipelines: &[Vec<Command>]) -> Result<Vec<Duration>> {
+    const ROUNDS: usize = 5;
+    let mut samples: Vec<Vec<Duration>> = vec![Vec::new(); pipelines.len()];
+    for _ in 0..ROUNDS {
+        for (commands, samples) in pipelines.iter().zip(&mut samples) {
+            let before = cpu_time(pids)?;
+            let replies = client.pipeline(commands)?;
+            samples.extend(cpu_time(pids)?.checked_sub(before));
+            let mut replies = replies.iter().flat_map(|reply| std::iter::once(reply).chain(&reply.items));
+            ensure!(replies.all(|reply| reply.tag != '-' && !reply.is_null), "a command has failed");
+        }
     }
-    costs.into_iter().min().context("threads ended during every run")
+    let median = |mut samples: Vec<Duration>| {
+        samples.sort();
+        samples.get(samples.len() / 2).copied().context("threads ended during every run")
+    };
+    samples.into_iter().map(median).collect()
 }
 
 #[suite::timed]
@@ -107,7 +114,7 @@ fn one_more_member_costs_at_most_three_times_as_much() -> Result<()> {
         ("ZADD", "# m#", "ZMSCORE", 128),
     ] {
         for (shards, in_blocks) in [(1, false), (SHARDS.len(), false), (SHARDS.len(), true)] {
-            let mut costs = Vec::new();
+            let mut pipelines: Vec<Vec<Command>> = Vec::new();
             for len in [len, len + 1] {
                 let key = |number: usize| format!("{}/{add}/{len}/{}", SHARDS[number % shards], number % KEYS);
                 let fill = |number| command(&format!("{add} {} {}", key(number), numbered(item, len)));
@@ -120,8 +127,9 @@ fn one_more_member_costs_at_most_three_times_as_much() -> Result<()> {
                     let block = |reads: &[Command]| [&[command("MULTI")], reads, &[command("EXEC")]].concat();
                     reads = reads.chunks(50).flat_map(block).collect();
                 }
-                costs.push(cost(&pids, &mut client, &reads)?);
+                pipelines.push(reads);
             }
+            let costs = costs_of(&pids, &mut client, &pipelines)?;
             let ratio = costs[1].div_duration_f64(costs[0]);
             println!(
                 "{read} after {len} members, {shards} shards, in blocks: {in_blocks}: {costs:.0?}, {ratio:.2} times"
@@ -201,9 +209,9 @@ fn a_script_builds_similar_strings_as_fast_as_dissimilar_ones() -> Result<()> {
         Spec::default().single_node().redis().pool(json!({"resources": {"limits": {"memory": "512Mi"}}})),
     )?;
     let (pids, mut client) = ([cluster.pid(NODES[0])?], Connection::open(cluster.redis(NODES[0])?)?);
-    let mut cost_of =
-        |kind: &'static str| cost(&pids, &mut client, &[["EVAL", BUILD, "0", kind].map(bytes::Bytes::from).to_vec()]);
-    let (similar, dissimilar) = (cost_of("similar")?, cost_of("dissimilar")?);
+    let script = |kind: &'static str| vec![["EVAL", BUILD, "0", kind].map(bytes::Bytes::from).to_vec()];
+    let costs = costs_of(&pids, &mut client, &[script("similar"), script("dissimilar")])?;
+    let (similar, dissimilar) = (costs[0], costs[1]);
     println!("similar strings: {similar:.0?}, dissimilar ones: {dissimilar:.0?}");
     assert!(similar <= dissimilar.mul_f64(1.5));
     cluster.finish()
