@@ -93,6 +93,15 @@ test-leases: bootstrap ### Linearizability with leader leases under faults and c
 test-valkey: bootstrap ### Compare Redis replies with Valkey's, and import from it (VALKEY_SEEDS=100)
 	@VALKEY_SEEDS=$${VALKEY_SEEDS:-100} scripts/test -E '$(call cluster_tests,structures)' $(ARGS)
 
+test-cutover: bootstrap ### Follow a Valkey under writes and faults, and export to another (CUTOVER_MIB=2048)
+	@CUTOVER_MIB=$${CUTOVER_MIB:-2048} scripts/test -E '$(call cluster_tests,cutover)' $(ARGS)
+
+test-sizes: bootstrap ### Large Redis collections, strings, bitmaps and pipelines, and field TTLs
+	@scripts/test -E '$(call cluster_tests,sizes|field_ttls)' $(ARGS)
+
+test-eviction: bootstrap ### A cluster as a cache: five times its capacity, moves and autoscaling
+	@scripts/test -E '$(call cluster_tests,eviction)' $(ARGS)
+
 test-prefixes: bootstrap ### Rules by prefix: pins under floods, moves and failovers, quotas, and rules that cannot be followed
 	@scripts/test -E '$(call cluster_tests,prefixes)' $(ARGS)
 
