@@ -8,6 +8,7 @@ use std::io::{self, Cursor, Read};
 
 use thermocline_client::Record;
 
+pub use crate::import::follow::fuzz::replication_stream;
 use crate::{
     export::RecordWriter,
     input::{Content, Source, SourcePosition, TextEncoding},
@@ -104,5 +105,10 @@ mod tests {
     #[test]
     fn edited_records_are_refused_or_round_trip() {
         replay::check("import-records", import_records);
+    }
+
+    #[test]
+    fn an_edited_replication_stream_is_refused_or_decoded_in_any_chunks() {
+        replay::check("replication-stream", replication_stream);
     }
 }

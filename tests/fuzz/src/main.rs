@@ -19,6 +19,7 @@ static TARGET: LazyLock<fn(&[u8])> =
         "record" => thermocline_engine::fuzz::record,
         "redis-program" => thermocline_fuzz::redis::program,
         "redis-request" => thermocline_redis::fuzz::request,
+        "replication-stream" => thermocline_transfer::fuzz::replication_stream,
         other => {
             eprintln!("fuzz: unknown target {other:?}; set FUZZ_TARGET to the name of a directory in tests/fuzz/seeds");
             std::process::exit(2)

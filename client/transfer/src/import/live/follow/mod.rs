@@ -8,6 +8,8 @@ mod backlog;
 mod cutover;
 mod deadlines;
 mod error;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod imported;
 mod lane;
 mod link;
