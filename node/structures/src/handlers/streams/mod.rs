@@ -18,7 +18,7 @@ use crate::transaction::Transaction;
 
 const BATCHES: &str = "`~` trims in batches of 100 entries, or fewer if they are large.";
 const NAMES: &str = "Names of groups and consumers are limited to 1,015 bytes.";
-const RADIX_TREE: &str = "`radix-tree-keys` and `radix-tree-nodes` count the batches in which `~` trims.";
+const COUNTS: &str = "`radix-tree-keys` and `radix-tree-nodes` count the batches in which `~` trims. Unlike Valkey's, `lag` excludes trimmed entries.";
 const SEEN: &str = "A call that finds nothing resets the consumer's `idle` only from 100 ms on; with `BLOCK` from 5 s on, and with `BLOCK 0` never.";
 
 // Reading and claiming count as `frees`, so that consumers can drain a stream while the tiers are full.
@@ -33,7 +33,7 @@ pub(super) const COMMANDS: &[Command] = &[
         .differs(NAMES),
     read("xinfo", -2, |tx, args| run_with_hint(tx, args, info::SUBCOMMANDS))
         .subcommands(info::SUBCOMMANDS)
-        .differs(RADIX_TREE),
+        .differs(COUNTS),
     read("xlen", 2, |tx, mut args| Ok(Reply::count(Stream::open(tx, args.bytes()?)?.len()))),
     adds("xload", -4, entries::xload).internal(),
     read("xpending", -3, claims::xpending),

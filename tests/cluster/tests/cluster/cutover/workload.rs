@@ -25,8 +25,12 @@ const HOT_KEYS: usize = 4;
 /// No TTL of a writer is between this and an hour.
 const SHORT_TTL: Duration = Duration::from_millis(300);
 
-/// `XINFO GROUPS` without the lag, which is derived: Valkey's also counts the entries that were trimmed unread.
-const GROUP_STATE: &str = "EVAL return{unpack(redis.call('xinfo','groups',KEYS[1])[1]or{},1,10)} 1 @";
+/// `XINFO GROUPS`. It omits the lag of a group that a trim has overtaken, because Valkey's then counts entries that are gone.
+const GROUP_STATE: &str = "local group = redis.call('xinfo', 'groups', KEYS[1])[1] or {}
+    local stream = redis.call('xinfo', 'stream', KEYS[1])
+    local read, trimmed = group[10], stream[12] - stream[2]
+    if read and read < trimmed then group[12] = 'overtaken' end
+    return group";
 
 /// `@` is a prefix, `#` selects a hot key, `%` is a digit, and `|` separates commands.
 const WRITES: &[&str] = &[
@@ -223,9 +227,13 @@ fn reads(key: &Bytes, of: &[u8]) -> Vec<Command> {
         b"list" => &["LRANGE @ 0 -1"],
         b"set" => &["SMEMBERS @"],
         b"zset" => &["ZRANGE @ 0 -1 WITHSCORES"],
-        _ => &["XRANGE @ - +", GROUP_STATE, "XPENDING @ g"],
+        _ => &["XRANGE @ - +", "EVAL GROUP_STATE 1 @", "XPENDING @ g"],
     };
-    let with_key =
-        |line: &&str| command(line).into_iter().map(|word| if word == "@" { key.clone() } else { word }).collect();
+    let expand = |word: Bytes| match &word[..] {
+        b"@" => key.clone(),
+        b"GROUP_STATE" => GROUP_STATE.into(),
+        _ => word,
+    };
+    let with_key = |line: &&str| command(line).into_iter().map(expand).collect();
     lines.iter().chain(&["PEXPIRETIME @"]).map(with_key).collect()
 }
