@@ -55,7 +55,13 @@ impl Session {
     }
 
     /// Whether rueidis needs cluster mode. Only in that mode does it ask again after its handshake.
+    ///
+    /// Separate clients can be taken for one, and cluster mode refuses their commands across slots. Those without a cache are left
+    /// out, because earlier releases served them.
     pub(super) async fn has_several_addresses(&self) -> bool {
+        if self.caching.is_none() {
+            return false;
+        }
         let has_left_handshake = self.client.details.lock().has_left_handshake;
         self.addressed_member().await.is_some() && (has_left_handshake || !self.other_addresses().await.is_empty())
     }

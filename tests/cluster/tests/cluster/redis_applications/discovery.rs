@@ -7,11 +7,16 @@ use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, until};
 
 use crate::redis_port::{Connection, plaintext};
 
-/// Connects to the nodes at once as a library does, and returns their replies to a command.
-fn handshake(cluster: &Cluster, nodes: &[&str], library: &str, command: &str) -> Result<Vec<String>> {
+const CACHING_SLOTS: &str = "CLIENT TRACKING ON OPTIN; CLUSTER SLOTS";
+
+/// Connects to the nodes at once as a library does, and returns their replies to the last command.
+fn handshake(cluster: &Cluster, nodes: &[&str], library: &str, commands: &str) -> Result<Vec<String>> {
     let connections = nodes.iter().map(|node| plaintext(cluster, node)).collect::<Result<Vec<_>>>()?;
     let ask = &|mut connection: Connection<TcpStream>| -> Result<_> {
-        let reply = connection.pipeline(&format!("CLIENT SETINFO LIB-NAME {library}; {command}"))?.remove(1);
+        let reply = connection
+            .pipeline(&format!("CLIENT SETINFO LIB-NAME {library}; {commands}"))?
+            .pop()
+            .context("no reply")?;
         Ok((reply, connection))
     };
     let replies = std::thread::scope(|scope| {
@@ -48,8 +53,8 @@ fn clients_with_one_address_or_several_find_one_primary() -> Result<()> {
         for nodes in [&NODES[..], &NODES[..2], &NODES[1..]] {
             ensure!(masters(nodes)? == 1, "{nodes:?}");
         }
-        for library in ["GlidePy", "rueidis"] {
-            let slots = handshake(&cluster, &NODES, library, "CLUSTER SLOTS")?;
+        for (library, commands) in [("GlidePy", "CLUSTER SLOTS"), ("rueidis", CACHING_SLOTS)] {
+            let slots = handshake(&cluster, &NODES, library, commands)?;
             ensure!(slots.iter().all(|reply| *reply == slots[0]), "{slots:?}");
             ensure!(slots[0].starts_with(&format!("0 16383 {primary} ")), "{slots:?}");
             for node in NODES {
@@ -60,8 +65,10 @@ fn clients_with_one_address_or_several_find_one_primary() -> Result<()> {
     })?;
     for node in NODES {
         assert_eq!(masters(&[node])?, 1);
-        assert!(handshake(&cluster, &[node], "rueidis", "CLUSTER SLOTS")?[0].contains("cluster support disabled"));
+        assert!(handshake(&cluster, &[node], "rueidis", CACHING_SLOTS)?[0].contains("cluster support disabled"));
     }
+    let uncached = handshake(&cluster, &NODES, "rueidis", "CLUSTER SLOTS")?;
+    assert!(uncached.iter().all(|reply| reply.contains("cluster support disabled")), "{uncached:?}");
     let others = handshake(&cluster, &NODES, "redis-py", "INFO REPLICATION")?;
     assert!(others.iter().all(|reply| reply.contains("role:master")), "{others:?}");
     cluster.finish()
