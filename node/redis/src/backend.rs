@@ -402,6 +402,12 @@ pub trait Link: Send + Sync {
         self.announced_address()
     }
 
+    /// The name that the client has asked for in its TLS handshake.
+    #[doc(hidden)]
+    fn server_name(&self) -> Option<&str> {
+        None
+    }
+
     /// Starts the audit entry of a command.
     #[doc(hidden)]
     fn audit(&self, _user: Option<&str>, _action: &str, _resource: String) -> Option<AuditCompletion> {

@@ -70,7 +70,7 @@ impl Session {
     /// and only the name in a TLS handshake tells it from a pod's own address.
     async fn addressed_member(&self) -> Option<Member> {
         let ((host, _), me) = (self.link.own_address()?, self.frontend.host.member().await?);
-        (host == *me.name.as_ref().unwrap_or(&me.ip)).then_some(me)
+        is_chosen(&me, &host, self.link.server_name()).then_some(me)
     }
 
     /// The other nodes to which the client is connecting.
@@ -80,5 +80,27 @@ impl Session {
         let handshake = Some(Handshake { ip, library, max_age: self.client.age() + TOLERANCE });
         let members = self.frontend.peers.members(Inquiry { handshake, ..Inquiry::default() }).await;
         members.into_iter().flatten().filter(|member| member.has_handshake).collect()
+    }
+}
+
+/// Whether a client to which the node announces `host` has asked for this very node. A node also announces its name to a TLS client
+/// that has asked for none, or for one that its certificate lacks.
+fn is_chosen(me: &Member, host: &str, server_name: Option<&str>) -> bool {
+    host == me.name.as_deref().unwrap_or(&me.ip) && (host == me.ip || server_name == Some(host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_with_a_name_is_chosen_only_by_a_client_that_asks_for_it() {
+        let mut me = Member { ip: "10.0.0.1".into(), ..Member::default() };
+        assert!(is_chosen(&me, "10.0.0.1", None));
+        me.name = Some("main-1".into());
+        assert!(is_chosen(&me, "main-1", Some("main-1")));
+        for (host, server_name) in [("main-1", None), ("main-1", Some("balancer")), ("10.0.0.1", None)] {
+            assert!(!is_chosen(&me, host, server_name), "{host} {server_name:?}");
+        }
     }
 }

@@ -134,6 +134,10 @@ impl Link for Tracked {
         Some((host, local.port()))
     }
 
+    fn server_name(&self) -> Option<&str> {
+        self.tls.as_ref()?.server_name.as_deref()
+    }
+
     fn audit(&self, user: Option<&str>, action: &str, resource: String) -> Option<AuditCompletion> {
         Some(audit(self.address, user, action, resource))
     }
