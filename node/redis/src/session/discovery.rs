@@ -15,6 +15,8 @@ use crate::{Handshake, Inquiry, Member};
 const TOLERANCE: Duration = Duration::from_millis(100);
 /// Longer than [`TOLERANCE`], so that clients which are created one after the other are never taken for one.
 const HOLD: Duration = Duration::from_millis(150);
+/// The time in which a client that has found its primary is expected to use it.
+const FIRST_USE: Duration = Duration::from_millis(400);
 /// How old the topology in a reply may be.
 pub(super) const MAX_AGE: Duration = Duration::from_millis(100);
 
@@ -51,7 +53,12 @@ impl Session {
             return false;
         }
         let Some(me) = self.addressed_member().await else { return false };
-        self.other_addresses().await.iter().any(|other| other.rank() < me.rank())
+        let others = self.other_addresses(HOLD, TOLERANCE).await;
+        let Some(primary) = others.iter().map(Member::rank).min().filter(|rank| *rank < me.rank()) else {
+            return false;
+        };
+        // A client uses no connection before it has all replies, so one that is in use by now belongs to another client.
+        self.other_addresses(FIRST_USE, FIRST_USE).await.iter().any(|other| other.rank() == primary)
     }
 
     /// Whether rueidis needs cluster mode. Only in that mode does it ask again after its handshake.
@@ -63,7 +70,8 @@ impl Session {
             return false;
         }
         let has_left_handshake = self.client.details.lock().has_left_handshake;
-        self.addressed_member().await.is_some() && (has_left_handshake || !self.other_addresses().await.is_empty())
+        self.addressed_member().await.is_some()
+            && (has_left_handshake || !self.other_addresses(HOLD, TOLERANCE).await.is_empty())
     }
 
     /// This node, if the client has chosen it. A Kubernetes Service also spreads the connections of separate clients over the nodes,
@@ -73,11 +81,11 @@ impl Session {
         is_chosen(&me, &host, self.link.server_name()).then_some(me)
     }
 
-    /// The other nodes to which the client is connecting.
-    async fn other_addresses(&self) -> Vec<Member> {
-        sleep(HOLD).await;
+    /// The other nodes to which the client is connecting after `hold`, on connections at most `tolerance` older than this one.
+    async fn other_addresses(&self, hold: Duration, tolerance: Duration) -> Vec<Member> {
+        sleep(hold).await;
         let (ip, library) = (self.client.ip().to_owned(), self.client.details.lock().library.clone());
-        let handshake = Some(Handshake { ip, library, max_age: self.client.age() + TOLERANCE });
+        let handshake = Some(Handshake { ip, library, max_age: self.client.age() + tolerance });
         let members = self.frontend.peers.members(Inquiry { handshake, ..Inquiry::default() }).await;
         members.into_iter().flatten().filter(|member| member.has_handshake).collect()
     }

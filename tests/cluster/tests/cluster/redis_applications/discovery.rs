@@ -1,6 +1,7 @@
 //! The replies by which clients find a primary.
 
 use std::net::TcpStream;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, until};
@@ -69,6 +70,21 @@ fn clients_with_one_address_or_several_find_one_primary() -> Result<()> {
     }
     let uncached = handshake(&cluster, &NODES, "rueidis", "CLUSTER SLOTS")?;
     assert!(uncached.iter().all(|reply| reply.contains("cluster support disabled")), "{uncached:?}");
+    until("separate clients that connect at once each find a primary", || {
+        let connections = NODES.iter().map(|node| plaintext(&cluster, node)).collect::<Result<Vec<_>>>()?;
+        let work = &|mut connection: Connection<TcpStream>| -> Result<_> {
+            let role = connection.pipeline("CLIENT SETINFO LIB-NAME GlideJS; INFO REPLICATION")?.remove(1);
+            ensure!(role.contains("role:master"), "{role}");
+            std::thread::sleep(Duration::from_millis(100));
+            connection.call("PING")?;
+            Ok(connection)
+        };
+        std::thread::scope(|scope| {
+            let threads: Vec<_> =
+                connections.into_iter().map(|connection| scope.spawn(move || work(connection))).collect();
+            threads.into_iter().map(|thread| thread.join().unwrap()).collect::<Result<Vec<_>>>().map(drop)
+        })
+    })?;
     let others = handshake(&cluster, &NODES, "redis-py", "INFO REPLICATION")?;
     assert!(others.iter().all(|reply| reply.contains("role:master")), "{others:?}");
     cluster.finish()
