@@ -10,7 +10,7 @@ use bytes::Bytes;
 use thermocline_engine::KeyRange;
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::v1::DetailedRecord;
-use thermocline_shard::operation::Outcome;
+use thermocline_shard::operation::{self, Kind, Outcome};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -29,6 +29,16 @@ const MAX_PREFETCH_BYTES: usize = 8 << 20;
 /// A group leaves its further scripts to the next transaction after this time, well before its locks time out.
 const GROUP_TIME: Duration = Duration::from_millis(500);
 
+/// The time by which an evaluation expires the fields of one shard's hashes.
+struct Clock {
+    /// A key of the shard.
+    key: Bytes,
+    now_ms: u64,
+    logged_ms: u64,
+    /// Whether a field was hidden that has not expired by the logged time.
+    needs_tick: bool,
+}
+
 pub(super) struct ShardSource {
     dispatcher: Arc<Dispatcher>,
     runtime: Handle,
@@ -38,7 +48,7 @@ pub(super) struct ShardSource {
     head_bytes: usize,
     max_head_bytes: usize,
     /// The clocks that were read, by the end of their shard.
-    clocks: BTreeMap<Option<Bytes>, u64>,
+    clocks: BTreeMap<Option<Bytes>, Clock>,
     /// The first failure of [`Source::shard_end`], which cannot interrupt a program.
     routing_error: OnceCell<KvError>,
 }
@@ -58,9 +68,17 @@ impl ShardSource {
         }
     }
 
-    /// Fails if the evaluation went on without a shard boundary that it needed.
+    /// Fails if the evaluation went on without a shard boundary that it needed. Logs the time by which it has hidden fields, so that a
+    /// leader with a slower clock cannot bring them back.
     pub(super) fn finish(self) -> Result<()> {
-        self.routing_error.into_inner().map_or(Ok(()), Err)
+        if let Some(error) = self.routing_error.into_inner() {
+            return Err(error);
+        }
+        for clock in self.clocks.into_values().filter(|clock| clock.needs_tick) {
+            let tick = Call::Operation(operation::new(Kind::Tick(clock.key), None));
+            self.runtime.block_on(self.dispatcher.call(&tick))?;
+        }
+        Ok(())
     }
 
     fn read_options(&self) -> wire::ReadKeys {
@@ -142,9 +160,19 @@ impl Source for ShardSource {
             let Outcome::Page(page) = self.runtime.block_on(self.dispatcher.call(&call))? else {
                 return Err(ErrorKind::Internal.error("the shard's replica answered a read without records"));
             };
-            self.clocks.insert(shard.clone(), page.now_ms);
+            let key = Bytes::copy_from_slice(key);
+            self.clocks.insert(
+                shard.clone(),
+                Clock { key, now_ms: page.now_ms, logged_ms: page.logged_ms, needs_tick: false },
+            );
         }
-        Ok(self.clocks.get(&shard).copied())
+        Ok(self.clocks.get(&shard).map(|clock| clock.now_ms))
+    }
+
+    fn note_deadline(&mut self, at_ms: u64) {
+        for clock in self.clocks.values_mut() {
+            clock.needs_tick |= clock.logged_ms < at_ms && at_ms <= clock.now_ms;
+        }
     }
 
     fn is_late(&self) -> bool {

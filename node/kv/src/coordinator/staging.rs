@@ -200,6 +200,10 @@ impl Source for StagingSource {
         self.heads.clock(key)
     }
 
+    fn note_deadline(&mut self, at_ms: u64) {
+        self.heads.note_deadline(at_ms);
+    }
+
     /// It must differ from run to run, or the records of a discarded run would join those of the next.
     fn new_generation(&self) -> Option<u64> {
         Some(self.node.new_session_id())

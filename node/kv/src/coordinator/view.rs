@@ -81,6 +81,9 @@ pub(super) trait Source {
         Ok(None)
     }
 
+    /// See [`Records::note_deadline`].
+    fn note_deadline(&mut self, _at_ms: u64) {}
+
     /// Whether further scripts should be left to the next transaction. Steps do not measure their work.
     fn is_late(&self) -> bool {
         false
@@ -311,6 +314,10 @@ impl<E: Source> Records for View<'_, E> {
     /// A shard hides expired records itself, but not the expired fields of a hash.
     fn field_clock(&mut self, key: &[u8]) -> Result<Option<u64>, Self::Error> {
         self.source.clock(key).map_err(Interruption::Source)
+    }
+
+    fn note_deadline(&mut self, at_ms: u64) {
+        self.source.note_deadline(at_ms);
     }
 
     fn prefetch(&mut self, keys: &mut dyn Iterator<Item = Bytes>) -> Result<(), Self::Error> {

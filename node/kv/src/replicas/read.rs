@@ -63,6 +63,9 @@ impl Replicas {
             if hidden_until_ms <= clock_ms || matches!(consistency, Consistency::Stale(_)) {
                 if let Outcome::Page(page) = &mut outcome {
                     (page.staleness_ms, page.now_ms) = (staleness_ms, now_ms);
+                    if matches!(call, Call::GetMany(many) if many.peek) {
+                        page.logged_ms = clock_ms;
+                    }
                 }
                 match (call, &outcome) {
                     (Call::GetMany(wire::ReadKeys { peek: true, .. }), _)

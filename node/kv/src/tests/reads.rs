@@ -9,6 +9,7 @@ use thermocline_structures::{Options, Program, Protocol};
 
 use super::{Cluster, call};
 use crate::dispatcher::ReadLimit;
+use crate::environment::{Node, Topology};
 use crate::{Context, Isolation, PAGE_BYTES, Store};
 
 async fn page(store: &Store, changed_since: Option<WriteMark>) -> Page {
@@ -120,5 +121,24 @@ async fn reads_of_large_collections_across_shards_take_one_query_for_each_shard(
     let reply = store.query(wire::Program { keys, code, ..wire::Program::default() }, Isolation::Atomic).await;
     assert!(reply.unwrap().unwrap() == expected);
     assert_eq!(cluster.reads.load(Ordering::Relaxed) - before, 4 + 2, "the heads and the queries");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_read_across_shards_that_hides_a_field_logs_the_time() {
+    let cluster = Cluster::start(&["m"]).await;
+    let store = cluster.store();
+    call(&store, &["HSET", "a", "expiring", "1", "kept", "2"]).await;
+    let at_ms = Node::time(&*cluster).earliest_ms + 200;
+    call(&store, &["HPEXPIREAT", "a", &at_ms.to_string(), "FIELDS", "1", "expiring"]).await;
+    tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+
+    let mut program = Program::with_options(Protocol::Resp2, 1, 0, &Options { scale: 2, ..Options::default() });
+    program.push(&["HLEN", "a"].map(Bytes::from));
+    program.push(&["HLEN", "z"].map(Bytes::from));
+    let (keys, code) = program.into_parts();
+    let reply = store.query(wire::Program { keys, code, ..wire::Program::default() }, Isolation::Atomic).await;
+    assert_eq!(reply.unwrap().unwrap(), ":1\r\n:0\r\n");
+    assert!(Topology::resident(&*cluster, b"a").unwrap().ledger().clock_ms() >= at_ms);
     cluster.stop().await;
 }
