@@ -141,13 +141,16 @@ impl Coordinator {
 
     async fn run_optimistically(&self, open: &mut Open, programs: &[Program]) -> Attempted<Optimistic> {
         let started = Instant::now();
-        let Evaluated { outcomes, update, undeclared, .. } =
+        let Evaluated { outcomes, update, undeclared, relies_on_deadline, .. } =
             self.reader.evaluate(programs).await.map_err(Failure::Refused)?;
         // Other programs are slow only while they wait for locks or devices.
         let has_scripts = programs.iter().any(|program| is_dynamic(&program.code));
         let evaluation_time = if has_scripts { started.elapsed() } else { Duration::ZERO };
         let is_valid = if update.changes.is_empty() {
             self.reader.still_hold(&update.conditions).await.map_err(Failure::Refused)?
+        } else if relies_on_deadline && self.has_request_core() {
+            // Without locks, a reader could see the field expire before this write revives it.
+            false
         } else {
             open.stage_receipts(programs, &outcomes, &update);
             match self.write(open, update).await? {

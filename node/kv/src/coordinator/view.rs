@@ -44,6 +44,8 @@ pub(super) struct Evaluated {
     /// Their changes, with one step for each program, on the condition that the heads which they used are unchanged.
     pub(super) update: Update,
     pub(super) has_read_elements: bool,
+    /// Whether a program relies on a field that has yet to expire. No condition notices when it does.
+    pub(super) relies_on_deadline: bool,
     /// The keys that dynamic programs read or wrote besides the heads. Sorted and distinct.
     pub(super) undeclared: Vec<Bytes>,
     pub(super) now_ms: u64,
@@ -144,6 +146,8 @@ impl Heads {
             changes: BTreeMap::new(),
             elements: ElementCache::default(),
             has_read_elements: false,
+            clock_ms: None,
+            relies_on_deadline: false,
         };
         let (mut outcomes, mut bytes, mut steps, mut frees_space) = (Vec::new(), 0, 0, true);
         let (mut changes, mut undeclared) = (Vec::new(), BTreeSet::new());
@@ -197,7 +201,8 @@ impl Heads {
         let update = Update { conditions: conditions.collect(), changes: changes.collect() };
         undeclared.extend(view.discovered.into_keys());
         let (undeclared, has_read_elements) = (undeclared.into_iter().collect(), view.has_read_elements);
-        Ok(Evaluated { outcomes, update, has_read_elements, undeclared, now_ms: self.now_ms })
+        let relies_on_deadline = view.relies_on_deadline;
+        Ok(Evaluated { outcomes, update, has_read_elements, relies_on_deadline, undeclared, now_ms: self.now_ms })
     }
 
     /// The record of a declared key.
@@ -235,6 +240,9 @@ struct View<'a, E> {
     changes: BTreeMap<Bytes, Option<Entry>>,
     elements: ElementCache,
     has_read_elements: bool,
+    /// The earliest time by which stored fields were judged.
+    clock_ms: Option<u64>,
+    relies_on_deadline: bool,
 }
 
 impl<E: Source> View<'_, E> {
@@ -313,10 +321,13 @@ impl<E: Source> Records for View<'_, E> {
 
     /// A shard hides expired records itself, but not the expired fields of a hash.
     fn field_clock(&mut self, key: &[u8]) -> Result<Option<u64>, Self::Error> {
-        self.source.clock(key).map_err(Interruption::Source)
+        let now_ms = self.source.clock(key).map_err(Interruption::Source)?.unwrap_or(self.heads.now_ms);
+        self.clock_ms = Some(self.clock_ms.map_or(now_ms, |earlier_ms| earlier_ms.min(now_ms)));
+        Ok(Some(now_ms))
     }
 
     fn note_deadline(&mut self, at_ms: u64) {
+        self.relies_on_deadline |= self.clock_ms.is_some_and(|now_ms| at_ms > now_ms);
         self.source.note_deadline(at_ms);
     }
 
@@ -415,5 +426,48 @@ mod tests {
         assert_eq!(conditions.into_iter().map(|condition| condition.key).collect::<Vec<_>>(), ["a", "s"]);
         assert_eq!(changes.iter().map(|change| change.step).collect::<Vec<_>>(), [0, 3, 4]);
         assert_eq!(changes.into_iter().filter_map(|change| change.value).collect::<Vec<_>>(), ["2", "3", "1"]);
+    }
+
+    /// Has no records, and the time of the evaluation.
+    struct EmptySource;
+
+    impl Source for EmptySource {
+        type Error = ();
+
+        fn head(&mut self, _: &Bytes) -> Result<Option<DetailedRecord>, ()> {
+            Ok(None)
+        }
+
+        fn element(&mut self, _: &[u8]) -> Result<Option<DetailedRecord>, ()> {
+            Ok(None)
+        }
+
+        fn scan(&mut self, _: &[u8], _: &[u8], _: bool, _: usize) -> Result<Vec<DetailedRecord>, ()> {
+            Ok(Vec::new())
+        }
+    }
+
+    #[test]
+    fn only_a_command_on_a_live_field_relies_on_its_deadline() {
+        let mut heads = Heads { keys: vec!["k".into()], records: vec![None], ..Heads::default() };
+        for (now_ms, command, relies) in [
+            (1000, "HSET k kept 1", false),
+            (1000, "HSETEX k PXAT 2000 FIELDS 1 f 1", false),
+            (1000, "HSET k kept 2", false),
+            (1000, "HINCRBY k f 1", true),
+            (3000, "HINCRBY k f 1", false),
+        ] {
+            let options = Options { scale: 2, is_v3: true, ..Options::default() };
+            let mut program = thermocline_structures::Program::with_options(Protocol::Resp2, 1, 0, &options);
+            program.push(&command.split(' ').map(Bytes::from).collect::<Vec<_>>());
+            let (keys, code) = program.into_parts();
+            heads.now_ms = now_ms;
+            let mut evaluated =
+                heads.evaluate(&[Program { keys, code, ..Program::default() }], &mut EmptySource).unwrap();
+            assert_eq!(evaluated.relies_on_deadline, relies, "{command} at {now_ms}");
+            let change = evaluated.update.changes.remove(0);
+            heads.records[0] =
+                change.value.map(|value| DetailedRecord { value, r#type: change.r#type, ..DetailedRecord::default() });
+        }
     }
 }
