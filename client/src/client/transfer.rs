@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use thermocline_proto::{BULK_METADATA, v1};
+use thermocline_proto::{BULK_METADATA, EXPIRING_HASH_TYPE, v1};
 use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{
@@ -16,6 +16,8 @@ use crate::{Batch, Error, connection::KvLine, retry::CallKind};
 
 /// An import causes splits and leader changes, and its responses carry no routes.
 const IMPORT_ROUTE_AGE: Duration = Duration::from_secs(1);
+/// How a node of 0.2.0 refuses [`EXPIRING_HASH_TYPE`].
+const UNKNOWN_TYPE: &str = "its type is missing or unknown";
 
 impl Client {
     /// Opens the export of the first shard of a range.
@@ -38,17 +40,18 @@ impl Client {
     /// Replaces keys with typed records, and returns the length of the last one's collection.
     #[doc(hidden)]
     pub async fn import_records(&self, records: &[v1::TypedRecord], is_bulk: bool) -> Result<u64, Error> {
-        let has_field_expiries =
-            records.iter().flat_map(|record| &record.elements).any(|field| field.expires_at_ms != 0);
+        let is_marked = records.iter().any(is_expiring_hash);
         let send = |line: Arc<KvLine>, header, within| {
-            let request = v1::ImportRequest { header: Some(header), records: records.to_vec() };
+            let request = v1::ImportRequest { header: Some(header), records: records.iter().map(marked).collect() };
             async move {
-                let response = line.transfer().import(import_request(request, within, is_bulk)).await?;
-                if has_field_expiries && !response.get_ref().keeps_field_expiries {
-                    let problem = "it has stored hash fields without their TTLs; upgrade the nodes and import again";
-                    return Err(Status::failed_precondition(problem));
+                match line.transfer().import(import_request(request, within, is_bulk)).await {
+                    Err(status) if is_marked && status.message().ends_with(UNKNOWN_TYPE) => {
+                        Err(Status::failed_precondition(
+                            "it cannot store the TTLs of hash fields; upgrade the nodes and import again",
+                        ))
+                    }
+                    outcome => outcome,
                 }
-                Ok(response)
             }
         };
         let span = KeySpan::around(records.iter().map(|record| &record.key));
@@ -76,10 +79,33 @@ impl Client {
     }
 }
 
+fn is_expiring_hash(record: &v1::TypedRecord) -> bool {
+    record.r#type() == v1::ValueType::Hash && record.elements.iter().any(|field| field.expires_at_ms != 0)
+}
+
+fn marked(record: &v1::TypedRecord) -> v1::TypedRecord {
+    let r#type = if is_expiring_hash(record) { EXPIRING_HASH_TYPE } else { record.r#type };
+    v1::TypedRecord { r#type, ..record.clone() }
+}
+
 fn import_request<T>(message: T, within: Duration, is_bulk: bool) -> Request<T> {
     let mut request = with_deadline(message, within);
     if is_bulk {
         request.metadata_mut().insert(BULK_METADATA, MetadataValue::from_static("1"));
     }
     request
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_hash_with_field_ttls_gets_a_type_that_old_nodes_refuse() {
+        let sent_type = |expires_at_ms| {
+            let elements = vec![v1::CollectionElement { expires_at_ms, ..Default::default() }];
+            marked(&v1::TypedRecord { r#type: v1::ValueType::Hash.into(), elements, ..Default::default() }).r#type()
+        };
+        assert_eq!([0, 9].map(sent_type), [v1::ValueType::Hash, v1::ValueType::Unspecified]);
+    }
 }

@@ -103,5 +103,10 @@ pub const AWAIT_RESTORE_METADATA: &str = "thermocline-await-restore";
 /// The metadata key that marks a Write or Import call as part of a bulk load, whose records may bypass the faster tiers.
 #[doc(hidden)]
 pub const BULK_METADATA: &str = "thermocline-bulk";
+
+/// The type under which `thermoctl` imports a hash whose fields have TTLs. A node of 0.2.0 refuses it, but would store a hash
+/// without them.
+#[doc(hidden)]
+pub const EXPIRING_HASH_TYPE: i32 = 100;
 /// In a cluster with shards the keys from this one on are the cluster's own.
 pub const FIRST_OWN_KEY: &[u8] = &[0xff, 0xff];

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use thermocline_kv::Isolation;
 use thermocline_kv::range::COLLECTION_TYPES;
 use thermocline_proto::replica::v1 as wire;
-use thermocline_proto::{FIRST_OWN_KEY, v1};
+use thermocline_proto::{EXPIRING_HASH_TYPE, FIRST_OWN_KEY, v1};
 use thermocline_shard::operation::{Change, Update, plain};
 use thermocline_shard::program::change_of;
 use thermocline_structures::field_expiry::completed;
@@ -38,6 +38,7 @@ impl Importer<'_> {
     /// Returns the length of the last record's collection.
     pub(super) async fn import(&self, request: v1::ImportRequest, is_bulk: bool) -> Result<u64, Status> {
         let v1::ImportRequest { header, mut records } = request;
+        unmark_hashes(&mut records)?;
         check(&records)?;
         if records.iter().any(|record| record.r#type() == v1::ValueType::Stream || record.key.starts_with(keys::PREFIX))
         {
@@ -181,6 +182,17 @@ fn progress(of: Type, stored: u64, offset: u64, elements: u64) -> Progress {
     }
 }
 
+/// Gives the records of [`EXPIRING_HASH_TYPE`] their real type.
+fn unmark_hashes(records: &mut [v1::TypedRecord]) -> Result<(), Status> {
+    for record in records.iter_mut().filter(|record| record.r#type == EXPIRING_HASH_TYPE) {
+        if !has_deadlines(record) {
+            return Err(invalid(&record.key, "an edge has dropped the TTLs of its fields; upgrade the edges"));
+        }
+        record.r#type = v1::ValueType::Hash.into();
+    }
+    Ok(())
+}
+
 fn check(records: &[v1::TypedRecord]) -> Result<(), Status> {
     if records.is_empty() {
         return Err(Status::invalid_argument("records must not be empty"));
@@ -295,5 +307,19 @@ mod tests {
         ] {
             assert_eq!([Type::List, Type::Set].map(|of| progress(of, stored, 10, 5)), [list, set], "{stored}");
         }
+    }
+
+    #[test]
+    fn a_marked_hash_is_accepted_only_when_unmarked_and_with_its_ttls() {
+        let marked = |expires_at_ms| {
+            let elements = vec![v1::CollectionElement { expires_at_ms, ..Default::default() }];
+            [v1::TypedRecord { key: "h".into(), r#type: EXPIRING_HASH_TYPE, elements, ..Default::default() }]
+        };
+        // As a node of 0.2.0 decodes it.
+        assert!(check(&marked(0)).unwrap_err().message().ends_with("its type is missing or unknown"));
+        assert!(unmark_hashes(&mut marked(0)).is_err());
+        let mut records = marked(9);
+        unmark_hashes(&mut records).unwrap();
+        check(&records).unwrap();
     }
 }

@@ -59,6 +59,6 @@ impl Transfer for TransferService {
         let timer = plane.local.metrics.start(Rpc::Write);
         let length = Box::pin(Importer { plane, random: self.random }.import(request, is_bulk)).await;
         timer.finish(length.as_ref().err().map(Status::code));
-        Ok(Response::new(v1::ImportResponse { length: length?, keeps_field_expiries: true }))
+        Ok(Response::new(v1::ImportResponse { length: length? }))
     }
 }
