@@ -8,6 +8,9 @@ use thermocline_engine::Fill;
 const NEARLY_FULL: f64 = 0.8;
 /// Writers stop at this share. The engine would refuse them only at about 0.98.
 const WRITE_LIMIT: f64 = 0.92;
+/// After an arrival, waiting writers displace keys only above the first share, and only down to the second.
+const STARVED: f64 = 0.9;
+const RELIEVED: f64 = 0.88;
 /// One step evicts this part of the capacity, and at most so many bytes, because writers may wait for its compaction.
 const STEP_SHARE: u64 = 10;
 const MAX_STEP_BYTES: u64 = 256 << 20;
@@ -36,13 +39,17 @@ pub(super) fn room(fill: &Fill, can_evict: bool) -> u64 {
 pub(super) struct Credit {
     bytes: u64,
     written_bytes: u64,
+    /// Whether a replica or a restore has arrived since the node last had room.
+    has_arrival: bool,
 }
 
 impl Credit {
     /// Adds the writes since the last call.
     pub(super) fn earn(&mut self, fill: &Fill) {
         let new = fill.written_bytes.saturating_sub(self.written_bytes);
-        *self = Self { bytes: (self.bytes + new).min(part(fill, CREDIT_SHARE)), written_bytes: fill.written_bytes };
+        self.bytes = (self.bytes + new).min(part(fill, CREDIT_SHARE));
+        self.written_bytes = fill.written_bytes;
+        self.has_arrival &= is_nearly_full(fill);
     }
 
     /// A replica or a restore has come or gone. Earlier writes must not pay for its space.
@@ -50,18 +57,27 @@ impl Credit {
         self.bytes = 0;
     }
 
+    /// A replica or a restore has taken space. Waiting writers must not free it.
+    pub(super) const fn note_arrival(&mut self) {
+        self.has_arrival = true;
+    }
+
     pub(super) const fn spend(&mut self, bytes: u64) {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// The bytes to evict now. Writers that wait for room cannot earn credit, so they get it in advance.
+    /// The bytes to evict now. Writers that wait for room cannot earn credit, so they get it in advance. After an arrival, they
+    /// get only what they need to go on.
     pub(super) fn step(&mut self, fill: &Fill, writers_wait: bool) -> Option<u64> {
         if !is_nearly_full(fill) {
             return None;
         }
         let step = part(fill, STEP_SHARE).min(MAX_STEP_BYTES);
-        if writers_wait {
+        if writers_wait && !self.has_arrival {
             self.bytes = self.bytes.max(step);
+        } else if writers_wait && fill.used_bytes as f64 > fill.capacity_bytes as f64 * STARVED {
+            let excess = fill.used_bytes.saturating_sub((fill.capacity_bytes as f64 * RELIEVED) as u64);
+            return Some(self.bytes.max((excess as f64 * fill.compression_ratio) as u64).min(step));
         }
         (self.bytes > step / 2).then(|| self.bytes.min(step))
     }
@@ -99,5 +115,17 @@ mod tests {
     fn writers_stop_before_the_tiers_are_full_only_if_eviction_can_help() {
         assert_eq!([800, 920, 1100].map(|used| room(&fill(used, 0), true)), [120, 0, 0]);
         assert_eq!(room(&fill(1100, 0), false), 125);
+    }
+
+    #[test]
+    fn waiting_writers_free_the_space_of_an_arrival_only_if_they_have_no_room() {
+        let mut credit = Credit::default();
+        credit.note_arrival();
+        for (used, written, step) in
+            [(880, 10, None), (910, 10, Some(60)), (880, 150, Some(150)), (700, 150, None), (810, 150, Some(200))]
+        {
+            credit.earn(&fill(used, written));
+            assert_eq!(credit.step(&fill(used, written), true), step, "{used} of {written}");
+        }
     }
 }

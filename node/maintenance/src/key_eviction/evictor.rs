@@ -67,6 +67,16 @@ struct Layout {
     restores_revision: u64,
 }
 
+impl Layout {
+    /// Whether a replica was installed or a restore has changed. A split or a start of the node adds no data.
+    fn has_arrival_since(&self, earlier: &Self) -> bool {
+        let is_installed_now =
+            |&(replica, was_installed): &(ReplicaId, bool)| !was_installed && self.replicas.contains(&(replica, true));
+        earlier.replicas.iter().any(is_installed_now)
+            || (!earlier.replicas.is_empty() && earlier.restores_revision != self.restores_revision)
+    }
+}
+
 /// The progress of one step.
 struct Step {
     rules: Arc<PrefixMap>,
@@ -172,6 +182,9 @@ impl<'a> Evictor<'a> {
         let (layout, is_active) = (self.current_layout(), self.node.is_active());
         self.credit.earn(&fill);
         if layout != self.layout {
+            if layout.has_arrival_since(&self.layout) {
+                self.credit.note_arrival();
+            }
             self.layout = layout;
             self.credit.forfeit();
         }
