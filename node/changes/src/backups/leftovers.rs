@@ -44,6 +44,9 @@ async fn pass(store: &Store, resident: &Arc<Resident<Engine>>, keys: &KeyRange) 
     let (mut rest, mut found) = (Some(keys.clone()), 0);
     while let Some(part) = rest {
         let survey = store.ranges().survey(resident, keys, &part, 0).await?;
+        if survey.is_incomplete {
+            return Err(ErrorKind::Unavailable.error("a command is rewriting a collection in the restored range"));
+        }
         let garbage = [survey.expired, survey.orphans].concat();
         found += garbage.len();
         // The shard may have changed, which is no reason to give up the restore.

@@ -10,11 +10,11 @@ use thermocline_shard::operation::{detailed, is_expired};
 use thermocline_shard::program::entry_of;
 use thermocline_structures::field_expiry::{Deadlines, key_expiry};
 use thermocline_structures::portable::Head;
-use thermocline_structures::{Entry, generation_prefix, head_of, is_orphan};
+use thermocline_structures::{Entry, elements_end, generation_prefix, head_of, is_orphan};
 use tokio::time::{Duration, Instant};
 
 use super::{RangeReader, confirmed};
-use crate::{ErrorKind, Result};
+use crate::Result;
 
 /// The weight that one survey reads. A record weighs 1, and 1 more for each KiB.
 pub const SWEEP_WEIGHT: u64 = 4096;
@@ -34,6 +34,8 @@ pub struct Survey {
     pub due_hashes: Vec<Bytes>,
     /// The trimmed elements of live generations, until they join the orphans.
     trimmed: Garbage,
+    /// Whether it has left out possible garbage under a key that a command is rewriting.
+    pub is_incomplete: bool,
     /// The collections with live elements.
     pub heads: Vec<Bytes>,
     /// The first key that was not read, if the range has one.
@@ -69,20 +71,25 @@ impl RangeReader {
         part: &KeyRange,
         now_ms: u64,
     ) -> Result<Survey> {
-        let part = part.clone();
-        let take = |shard, clock_ms| self.bulk(move |engine| Survey::take(engine, &shard, &part, now_ms.max(clock_ms)));
+        let keys = part.clone();
+        let take = |shard, clock_ms| self.bulk(move |engine| Survey::take(engine, &shard, &keys, now_ms.max(clock_ms)));
         let mut survey = confirmed(resident, locked, consistency, take).await?;
+        let mut staging = remove_staging(&mut survey.trimmed, resident);
         if !survey.orphans.is_empty() {
             // The snapshot may have had half of a restore's entry, with elements but not their head. This read waits for the rest.
-            let orphans = std::mem::take(&mut survey.orphans);
+            let mut orphans = std::mem::take(&mut survey.orphans);
             let check = |_, _| async move {
                 // Before the snapshot: a transaction may finish at any time.
-                if orphans.iter().filter_map(|(key, _)| head_of(key)).any(|head| resident.ledger().is_staging(head)) {
-                    return Err(ErrorKind::Unavailable.error("a command is rewriting a collection in the range"));
-                }
-                self.bulk(move |engine| still_orphans(engine, orphans)).await
+                let head = remove_staging(&mut orphans, resident);
+                self.bulk(move |engine| still_orphans(engine, orphans)).await.map(|orphans| (orphans, head))
             };
-            survey.orphans = confirmed(resident, locked, consistency, check).await?;
+            let (orphans, head) = confirmed(resident, locked, consistency, check).await?;
+            (survey.orphans, staging) = (orphans, staging.max(head));
+        }
+        if let Some(head) = staging {
+            survey.is_incomplete = true;
+            // Its further elements would be left out too.
+            survey.unread = survey.unread.map(|key| key.max(elements_end(&head))).filter(|key| part.contains(key));
         }
         survey.orphans.append(&mut survey.trimmed);
         Ok(survey)
@@ -161,6 +168,18 @@ impl Survey {
         self.live_weight += SEEK_WEIGHT;
         self.expiring.extend((expires_at_ms != 0).then_some((expires_at_ms, SWEEP_WEIGHT)));
     }
+}
+
+/// Removes the elements whose head is being rewritten: they may be staged, and a reclaim would wait for the lock. Returns the last
+/// such head.
+fn remove_staging(elements: &mut Garbage, resident: &Resident<Engine>) -> Option<Bytes> {
+    let mut last = None;
+    elements.retain(|(key, _)| {
+        let Some(head) = head_of(key).filter(|head| resident.ledger().is_staging(head)) else { return true };
+        last = Some(key.slice_ref(head));
+        false
+    });
+    last
 }
 
 /// The elements that are orphans now too.

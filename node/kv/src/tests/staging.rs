@@ -89,7 +89,7 @@ async fn a_renewed_lock_admits_reads_and_protects_staged_elements_until_its_rene
     assert!(lease.renew(shards, vec![key.clone()], vec![element.clone()]).await.unwrap());
     for _ in 0..12 {
         assert_eq!(store.get(key.clone()).await.unwrap().unwrap().value, "old");
-        assert_eq!(sweep(&cluster, &store, "k").await.unwrap_err().kind(), ErrorKind::Unavailable);
+        assert_eq!(sweep(&cluster, &store, "k").await.unwrap(), 0);
         let elements = KeyRange::prefix(b"k\0");
         let refusal = store.delete_range(elements.start(), elements.end().unwrap()).await.unwrap_err();
         assert_eq!(refusal.kind(), ErrorKind::Overloaded);
@@ -119,5 +119,26 @@ async fn no_read_reports_a_key_as_expired_while_a_renewed_lock_may_bring_it_back
     tokio::time::timeout(Duration::from_millis(300), store.get(key.clone())).await.unwrap_err();
     transaction.clean_up(shards).await;
     assert_eq!(store.get(key).await.unwrap(), None);
+    cluster.stop().await;
+}
+
+#[suite::slow]
+#[tokio::test]
+async fn the_sweep_passes_a_key_that_is_being_rewritten() {
+    let cluster = Cluster::start(&[]).await;
+    let (store, key) = (cluster.store(), Bytes::from("k"));
+    for name in ["a", "k", "z"] {
+        call(&store, &["EVAL", "for i = 1, 200 do redis.call('RPUSH', KEYS[1], i) end", "1", name]).await;
+        call(&store, &["DEL", name]).await;
+    }
+    let (shards, mut transaction) = (store.dispatcher(), Transaction::new(None));
+    assert!(transaction.lock(shards, vec![key.clone()], 60_000).await.unwrap().is_none());
+    assert!(transaction.lease(0).renew(shards, vec![key], Vec::new()).await.unwrap());
+    assert_eq!(sweep(&cluster, &store, "k").await.unwrap(), 400);
+    let resident = cluster.resident(b"k").unwrap();
+    let shard = resident.descriptor().unwrap().range;
+    assert!(store.ranges().survey(&resident, &shard, &shard, 0).await.unwrap().is_incomplete);
+    transaction.clean_up(shards).await;
+    assert_eq!(sweep(&cluster, &store, "k").await.unwrap(), 200);
     cluster.stop().await;
 }

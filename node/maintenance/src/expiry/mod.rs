@@ -174,6 +174,9 @@ impl Sweeper {
         self.metrics.scanned.inc_by(survey.records);
         survey.heads.iter().for_each(|head| self.schedule.watch(head));
         let mut segment = Segment::remaining(&survey, now_ms);
+        if survey.is_incomplete {
+            segment.sweep_by(now_ms.saturating_add(RETRY_MS));
+        }
         let Survey { expired, orphans, unread, emptied_hashes, due_hashes, .. } = survey;
         let (keys, orphaned): (Vec<_>, _) = (expired.iter().map(|(key, _)| key.clone()).collect(), orphans.len());
         Box::pin(self.store.reclaim(expired)).await?;
