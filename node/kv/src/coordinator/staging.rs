@@ -17,8 +17,9 @@ use thermocline_shard::waits::{self, Stage};
 use thermocline_structures::field_expiry::Deadlines;
 use thermocline_structures::{generation_prefix, head_of, only_deletes};
 use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Coordinator;
@@ -32,6 +33,8 @@ use crate::{Dispatcher, ErrorKind, KvError, Result};
 
 /// The programs that stage at once on one node. Each has a thread and a few pages of records.
 pub(super) const MAX_STAGING: usize = 2;
+/// A further one holds its arguments in memory while it waits, and the running ones may take minutes.
+const TURN_TIMEOUT: Duration = Duration::from_secs(15);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Gives the first attempt a lock timeout of several renewals.
 const EVALUATION_TIME: Duration = RENEWAL_INTERVAL.saturating_mul(2);
@@ -47,7 +50,7 @@ impl Coordinator {
     /// Runs a program that may stage. It also locks `key`, which the program may not have declared.
     pub(super) async fn run_staged(self: &Arc<Self>, program: &Program, key: Option<Bytes>) -> Result<Outcome> {
         self.reader.require_time(program).await?;
-        let turn = waits::during(Stage::Queue, Box::pin(Arc::clone(&self.staging).acquire_owned())).await;
+        let turn = waits::during(Stage::Queue, Box::pin(take_turn(Arc::clone(&self.staging)))).await?;
         let (this, program) = (Arc::clone(self), program.clone());
         let (reply, replied) = Reply::channel(self.dispatcher.router());
         tokio::spawn(waits::scope(async move {
@@ -112,6 +115,12 @@ impl Coordinator {
             Err(error) => Err(Failure::Refused(error)),
         }
     }
+}
+
+async fn take_turn(turns: Arc<Semaphore>) -> Result<OwnedSemaphorePermit> {
+    let busy = "this node is busy with other large rewrites; nothing was written, retry later";
+    let turn = timeout(TURN_TIMEOUT, turns.acquire_owned()).await.ok().and_then(std::result::Result::ok);
+    turn.ok_or_else(|| ErrorKind::Overloaded.error(busy).without_effect())
 }
 
 /// When a record or one of its fields expires.
@@ -229,5 +238,20 @@ impl Source for StagingSource {
         });
         self.writing = Some((generation, write));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_program_that_gets_no_turn_is_refused_without_effect() {
+        let turns = Arc::new(Semaphore::new(1));
+        let running = take_turn(Arc::clone(&turns)).await.unwrap();
+        let refusal = take_turn(Arc::clone(&turns)).await.unwrap_err();
+        assert!(is_overload(&refusal) && refusal.had_no_effect());
+        drop(running);
+        assert_eq!(take_turn(turns).await.unwrap().num_permits(), 1);
     }
 }
