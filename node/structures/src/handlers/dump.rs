@@ -18,7 +18,7 @@ use crate::{Entry, Kind, Reply, parse_integer};
 
 const BAD_FORMAT: Error = Error::new("ERR Bad data format");
 const TOO_MUCH_STATE: Error = Error::limit(
-    "ERR the pending entries or the field names of the payload need over 64 MiB of memory; use thermoctl import",
+    "ERR the consumers or the field names of the payload need over 64 MiB of memory; use thermoctl import",
 );
 /// A collection beyond either size is stored while its payload is read.
 const MAX_HELD_BYTES: usize = 4 << 20;

@@ -76,7 +76,7 @@ pub fn parse_value(payload: &[u8], now_ms: u64, is_v3: bool, sink: Sink<'_>) -> 
     if !dialect.has_type(encoding) {
         return Err(Error::UnknownType(encoding));
     }
-    let context = Context { checks_stream_length: !is_v3, ..Context::new(dialect, now_ms) };
+    let context = Context { checks_stream_length: !is_v3, has_v2_budget: !is_v3, ..Context::new(dialect, now_ms) };
     ValueReader::new(&mut input, &context, sink).read(encoding)
 }
 

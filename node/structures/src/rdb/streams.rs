@@ -2,12 +2,10 @@
 //!
 //! A node starts with field names that its entries can share. The ids of its entries are relative to the node's id.
 
-use std::collections::BTreeMap;
 use std::io::Read;
 
 use bytes::Bytes;
 
-use super::input::Input;
 use super::packed::Packed;
 use super::value::ValueReader;
 use super::{Dropped, Error, Result, Unsupported, check, skip, tag};
@@ -18,8 +16,11 @@ use crate::stream::{Consumer, Contents, Group, Pending, entry_item};
 /// Bounds the memory of one entry, whose fields can take two bytes each in a node.
 pub(super) const MAX_FIELDS: usize = 1 << 18;
 pub(super) const MAX_NAME_BYTES: usize = 1015;
-/// The memory of a group, a consumer or a pending entry, without its name.
+/// The memory of a group or a consumer, without its name.
 const STATE_BYTES: u64 = 256;
+/// The memory of a pending entry. It takes at least 41 bytes of a payload.
+const PENDING_BYTES: u64 = (size_of::<Delivery>() + size_of::<u32>()) as u64;
+const UNOWNED: u32 = u32::MAX;
 const DELETED: u8 = 1;
 pub(super) const SHARES_FIELDS: u8 = 2;
 
@@ -49,6 +50,35 @@ impl Extent {
     }
 }
 
+/// The id of a pending entry, the time of its last delivery, and the number of deliveries.
+type Delivery = (u128, u64, u64);
+
+/// The pending entries of a group, in little memory.
+struct PendingList {
+    /// By ascending id.
+    entries: Vec<Delivery>,
+    /// For each entry, the index of its owner in `names`.
+    owners: Vec<u32>,
+    names: Vec<Bytes>,
+}
+
+impl PendingList {
+    /// Gives an entry to the consumer that is added to `names` next. `None` if it is unknown, or has an owner.
+    fn assign(&mut self, id: u128) -> Option<()> {
+        let at = self.entries.binary_search_by_key(&id, |entry| entry.0).ok()?;
+        let owner = self.owners.get_mut(at).filter(|owner| **owner == UNOWNED)?;
+        *owner = u32::try_from(self.names.len()).ok()?;
+        Some(())
+    }
+
+    fn expand(&self) -> impl Iterator<Item = Pending> + Clone {
+        self.entries.iter().zip(&self.owners).map(move |(&(id, delivered_ms, deliveries), &owner)| {
+            let consumer = self.names.get(owner as usize).cloned().unwrap_or_default();
+            Pending { id, consumer, delivered_ms, deliveries }
+        })
+    }
+}
+
 impl<R: Read> ValueReader<'_, R> {
     /// Passes on the items of a stream, the entries first.
     pub(super) fn stream(&mut self, encoding: u8) -> Result<()> {
@@ -65,6 +95,7 @@ impl<R: Read> ValueReader<'_, R> {
             let _first_id = self.id()?;
             (contents.max_deleted_id, contents.entries_added) = (self.id()?, self.input.number()?);
         }
+        let mut lists = Vec::new();
         for _ in 0..self.input.number()? {
             let (name, last_id) = (self.name()?, self.id()?);
             let entries_read = match encoding {
@@ -72,7 +103,8 @@ impl<R: Read> ValueReader<'_, R> {
                 _ => Some(self.input.number()?).filter(|count| count.cast_signed() >= 0),
             };
             let (consumers, pending) = self.deliveries(encoding)?;
-            contents.groups.push(Group { name, last_id, entries_read, consumers, pending });
+            contents.groups.push(Group { name, last_id, entries_read, consumers, pending: Vec::new() });
+            lists.push(pending);
         }
         if encoding >= tag::REDIS_STREAM_4 && skip::idempotency_state(self.input)? {
             self.input.dropped.push(Dropped::IdempotencyIds);
@@ -83,7 +115,10 @@ impl<R: Read> ValueReader<'_, R> {
         check(stored_length == extent.length || !self.context.checks_stream_length, "stream length")?;
         check(contents.entries_added.cast_signed() >= 0, "stream length")?;
         check(extent.last_id <= contents.last_id, "last stream id")?;
-        contents.state_items(extent.length, extent.first_id).into_iter().try_for_each(|item| self.item(item))
+        for item in contents.state_items(extent.length, extent.first_id, lists.iter().map(PendingList::expand)) {
+            self.item(item)?;
+        }
+        Ok(())
     }
 
     fn node(&mut self, base: u128, mut node: Packed, extent: &mut Extent) -> Result<()> {
@@ -123,35 +158,39 @@ impl<R: Read> ValueReader<'_, R> {
     /// Reads a group's pending entries, and then its consumers, each with the ids that it owns.
     ///
     /// The ids that `XNACK` has released come last. They go to a consumer with the empty name, from which any other can claim them.
-    fn deliveries(&mut self, encoding: u8) -> Result<(Vec<Consumer>, Vec<Pending>)> {
-        let (mut unowned, mut consumers, mut pending) = (BTreeMap::new(), Vec::new(), Vec::new());
+    fn deliveries(&mut self, encoding: u8) -> Result<(Vec<Consumer>, PendingList)> {
+        let (mut entries, mut consumers) = (Vec::<Delivery>::new(), Vec::new());
         for _ in 0..self.input.number()? {
-            self.input.reserve(STATE_BYTES)?;
+            self.input.reserve(if self.context.has_v2_budget { STATE_BYTES } else { PENDING_BYTES })?;
             let id = u128::from_be_bytes(self.input.array()?);
-            let delivery = (self.input.time_ms()?.unwrap_or(0), self.input.number()?);
-            check(unowned.insert(id, delivery).is_none(), "pending entry")?;
+            entries.push((id, self.input.time_ms()?.unwrap_or(0), self.input.number()?));
         }
-        let mut assign = |input: &mut Input<R>, consumer: &Bytes| {
-            (0..input.number()?).try_for_each(|_| {
-                input.reserve(consumer.len() as u64)?;
-                let id = u128::from_be_bytes(input.array()?);
-                let (delivered_ms, deliveries) = unowned.remove(&id).ok_or(Error::Corrupt("pending entry"))?;
-                pending.push(Pending { id, consumer: consumer.clone(), delivered_ms, deliveries });
-                Ok::<_, Error>(())
-            })
-        };
+        entries.shrink_to_fit();
+        entries.sort_unstable();
+        check(entries.is_sorted_by(|a, b| a.0 < b.0), "pending entry")?;
+        let mut pending = PendingList { owners: vec![UNOWNED; entries.len()], entries, names: Vec::new() };
         for _ in 0..self.input.number()? {
             let (name, seen_ms) = (self.name()?, self.input.time_ms()?.unwrap_or(0));
             let active_ms = if encoding >= tag::STREAM_3 { self.input.time_ms()? } else { Some(seen_ms) };
-            assign(self.input, &name)?;
+            self.owned_ids(&mut pending, name.clone())?;
             consumers.push(Consumer { name, seen_ms, active_ms });
         }
         if encoding >= tag::REDIS_STREAM_5 {
-            assign(self.input, &Bytes::new())?;
+            self.owned_ids(&mut pending, Bytes::new())?;
         }
-        check(unowned.is_empty(), "pending entry")?;
-        pending.sort_by_key(|entry| entry.id);
+        check(!pending.owners.contains(&UNOWNED), "pending entry")?;
         Ok((consumers, pending))
+    }
+
+    fn owned_ids(&mut self, pending: &mut PendingList, consumer: Bytes) -> Result<()> {
+        for _ in 0..self.input.number()? {
+            if self.context.has_v2_budget {
+                self.input.reserve(consumer.len() as u64)?;
+            }
+            pending.assign(u128::from_be_bytes(self.input.array()?)).ok_or(Error::Corrupt("pending entry"))?;
+        }
+        pending.names.push(consumer);
+        Ok(())
     }
 
     /// The name of a group or a consumer.

@@ -27,13 +27,15 @@ pub(super) struct Context {
     pub now_ms: u64,
     /// Whether a stream's stored length must match its entries. A bug of old servers left wrong ones, which all servers load.
     pub checks_stream_length: bool,
+    /// Whether pending entries count against the budget as in programs before version 3.
+    pub has_v2_budget: bool,
     /// The field names of each hash template, by id.
     pub templates: BTreeMap<u64, Vec<Bytes>>,
 }
 
 impl Context {
     pub(super) const fn new(dialect: Dialect, now_ms: u64) -> Self {
-        Self { dialect, now_ms, checks_stream_length: false, templates: BTreeMap::new() }
+        Self { dialect, now_ms, checks_stream_length: false, has_v2_budget: false, templates: BTreeMap::new() }
     }
 }
 

@@ -66,15 +66,30 @@ impl Contents {
     pub fn into_items(mut self) -> Vec<(Bytes, Bytes)> {
         let entries = BTreeMap::from_iter(std::mem::take(&mut self.entries));
         self.last_id = entries.keys().next_back().copied().unwrap_or(0).max(self.last_id);
-        let mut items = self.state_items(entries.len() as u64, entries.keys().next().copied().unwrap_or(0));
+        let pending: Vec<BTreeMap<u128, Pending>> = self
+            .groups
+            .iter_mut()
+            .map(|group| group.pending.drain(..).map(|pending| (pending.id, pending)).collect())
+            .collect();
+        let (length, first_id) = (entries.len() as u64, entries.keys().next().copied().unwrap_or(0));
+        let mut items: Vec<Item> =
+            self.state_items(length, first_id, pending.iter().map(|by_id| by_id.values().cloned())).collect();
         items.extend(entries.into_iter().map(|(id, fields)| entry_item(id, &fields)));
         items.sort_by(|a, b| a.0.cmp(&b.0));
         items
     }
 
     /// All items but the entries, unsorted, for a caller that passes on `length` entries by itself.
-    pub(crate) fn state_items(self, length: u64, first_id: u128) -> Vec<Item> {
-        let groups: BTreeMap<_, _> = self.groups.into_iter().map(|group| (group.name.clone(), group)).collect();
+    ///
+    /// For each group, `pending` stands in for [`Group::pending`], with distinct ids.
+    pub(crate) fn state_items<P: Iterator<Item = Pending> + Clone>(
+        self,
+        length: u64,
+        first_id: u128,
+        pending: impl Iterator<Item = P>,
+    ) -> impl Iterator<Item = Item> {
+        let groups = self.groups.into_iter().zip(pending);
+        let groups: BTreeMap<_, _> = groups.map(|(group, pending)| (group.name.clone(), (group, pending))).collect();
         let metadata = Metadata {
             length,
             first_id,
@@ -83,8 +98,9 @@ impl Contents {
             entries_added: self.entries_added.max(length),
             next_group: groups.len() as u64,
         };
-        let groups = (0..).zip(groups.into_values()).flat_map(|(number, group)| group.into_items(number));
-        groups.chain([(Bytes::from_static(&[METADATA]), metadata.encode())]).collect()
+        let groups =
+            (0..).zip(groups.into_values()).flat_map(|(number, (group, pending))| group.into_items(number, pending));
+        groups.chain([(Bytes::from_static(&[METADATA]), metadata.encode())])
     }
 
     /// Decodes items that are sorted by name. `None` if they are malformed.
@@ -114,20 +130,19 @@ impl Contents {
 }
 
 impl Group {
-    fn into_items(self, number: u64) -> Vec<Item> {
-        let Self { name, last_id, entries_read, consumers, pending } = self;
+    fn into_items(self, number: u64, pending: impl Iterator<Item = Pending> + Clone) -> impl Iterator<Item = Item> {
+        let Self { name, last_id, entries_read, consumers, .. } = self;
         let mut group = GroupState { name, number, last_id, entries_read, backlog: Backlog::default() };
         let mut owners = BTreeMap::new();
         for Consumer { name, seen_ms, active_ms } in consumers {
             owners.insert(name.clone(), ConsumerState { name, seen_ms, active_ms, backlog: Backlog::default() });
         }
-        let pending: BTreeMap<_, _> = pending.into_iter().map(|pending| (pending.id, pending)).collect();
-        for Pending { id, consumer, .. } in pending.values() {
+        for Pending { id, consumer, .. } in pending.clone() {
             let unlisted = || ConsumerState { name: consumer.clone(), ..ConsumerState::default() };
-            owners.entry(consumer.clone()).or_insert_with(unlisted).backlog.add(*id);
-            group.backlog.add(*id);
+            owners.entry(consumer.clone()).or_insert_with(unlisted).backlog.add(id);
+            group.backlog.add(id);
         }
-        let owners = owners.values().map(|owner| owner.encode(number));
-        owners.chain([group.encode()]).chain(pending.values().map(|pending| pending.encode(number))).collect()
+        let owners = owners.into_values().map(move |owner| owner.encode(number));
+        owners.chain([group.encode()]).chain(pending.map(move |pending| pending.encode(number)))
     }
 }

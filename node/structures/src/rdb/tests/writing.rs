@@ -124,3 +124,22 @@ fn the_ttls_of_fields_are_written_for_valkey_unless_the_target_is_redis() {
         assert_eq!((version, &keys(&file, 0)["0/k"].1[..]), (expected, &fields[..]));
     }
 }
+
+#[test]
+fn a_payload_has_room_for_many_pending_entries_from_version_3_on() {
+    // Earlier versions count the name for each entry, which saves this test from needing 260,000 of them.
+    let (name, mut group) = (Bytes::from(vec![b'c'; 1000]), group("g", 60_000, Some(5)));
+    group.pending.iter_mut().for_each(|pending| pending.consumer = name.clone());
+    let payload = crate::rdb::dump_stream(Contents { groups: vec![group], ..Contents::default() }).unwrap();
+    let count = |is_v3| {
+        let mut items = 0;
+        let parsed = crate::rdb::parse_value(&payload, 0, is_v3, &mut |_, _| {
+            items += 1;
+            Ok(())
+        });
+        parsed.map(|_| items)
+    };
+    // The others are four consumers, the group and the metadata.
+    assert_eq!(count(true).ok(), Some(60_006));
+    assert!(matches!(count(false), Err(Error::TooLarge)));
+}
