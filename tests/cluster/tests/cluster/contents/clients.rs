@@ -68,6 +68,24 @@ impl Clients {
         written.with_context(|| format!("cannot write {key}"))
     }
 
+    /// Replaces the value with a list or a stream that a long trim has left with bounds in its head.
+    pub(crate) fn write_trimmed(&self, key: &str, of: Type, items: &[Item]) -> Result<()> {
+        /// A shorter trim deletes the elements.
+        const TRIMMED: usize = (1 << 14) + 1;
+        let mut commands = redis::pipe();
+        commands.cmd("DEL").arg(key);
+        if of == Type::List {
+            commands.cmd("RPUSH").arg(key).arg(vec!["trimmed"; TRIMMED]);
+            commands.add_command(add(of, key, items)).cmd("LTRIM").arg((key, TRIMMED, -1));
+        } else {
+            for _ in 0..TRIMMED {
+                commands.cmd("XADD").arg((key, "*", "trimmed", ""));
+            }
+            commands.cmd("XTRIM").arg((key, "MAXLEN", 0)).add_command(add(of, key, items));
+        }
+        self.retried(|redis| commands.exec(redis)).with_context(|| format!("cannot write {key}"))
+    }
+
     /// Applies an edit to the cluster and to `entry`.
     pub(crate) fn edit(&self, key: &str, entry: &mut Entry, edit: &Edit) -> Result<()> {
         edit.apply(entry);
