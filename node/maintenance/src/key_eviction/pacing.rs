@@ -24,7 +24,7 @@ const INTERVAL_WHILE_OFF: Duration = Duration::from_secs(1);
 const ALLOWANCE_SHARE: u64 = 10;
 /// A key counts as read once in so many intervals.
 const INTERVALS_PER_PERIOD: u64 = 5;
-/// A peer's room counts for this long, so one that is down stops nobody.
+/// The TTL of a peer's free-space report, so that a failed peer does not block writes.
 const REPORT_LIFETIME: Duration = Duration::from_secs(2);
 /// After this long without room, writers go on until the engine refuses them and names the cause.
 const LONGEST_STOP: Duration = Duration::from_secs(60);

@@ -109,7 +109,7 @@ impl Session {
         self.client.details.lock().is_tracking = false;
     }
 
-    /// Another user's connection counts as missing, so that nobody can send it messages or probe for it.
+    /// Another user's connection gets the same error as an unknown id, which prevents message injection and id enumeration.
     fn redirect_target(&self, id: u64) -> Result<Weak<Client>> {
         const MISSING: Error = Error::fixed(
             "ERR The client ID you want redirect to does not exist; it must be a connection of the same user to the same node",
