@@ -122,10 +122,26 @@ fn a_long_range_of_a_sorted_set_is_removed_by_a_rewrite() {
         ("ZREMRANGEBYLEX K [m1 (m2", true),
         ("ZREMRANGEBYLEX K [m +", false),
         ("ZREMRANGEBYSCORE K 10 20; ZREMRANGEBYRANK K -9 -3; ZREMRANGEBYSCORE K 9000 +inf", false),
+        ("ZPOPMIN K 1000; ZMPOP 1 K MAX COUNT 1000", true),
+        ("ZPOPMAX K 10", false),
         ("RENAME K t; ZREM t m7; RENAME t K", true),
     ];
     let reads = "ZCARD K; ZRANGE K 0 -1 WITHSCORES; ZMSCORE K m1 m7 m1500 m2500; ZRANGEBYSCORE K -inf +inf LIMIT 0 1";
     assert_like_version_1("ZADD K", " # m#", &scripts, reads);
+}
+
+#[test]
+fn many_members_of_a_set_are_popped_by_a_rewrite() {
+    let (mut store, key) = (Cramped(Database::default()), "k".repeat(1000));
+    load(&mut store.0, &format!("SADD {key}"), " m#", 3000);
+    let mut members = |script: &str| {
+        let replies = String::from_utf8(store.call(&script.replace('K', &key)).into()).unwrap();
+        let mut members = Vec::from_iter(replies.lines().filter(|line| line.starts_with('m')).map(str::to_owned));
+        members.sort();
+        members
+    };
+    assert!(members("SMEMBERS K") == members("SPOP K 2000; SMEMBERS K"));
+    assert_eq!((header(&store.0, &key).len, store.0.memory.staged), (1000, 1000));
 }
 
 #[test]

@@ -3,13 +3,14 @@
 //! Element records are buckets keyed by the hash of the name. Names of any length therefore fit, a scan cursor is just
 //! a hash, and a random member is one seek away.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::elements::numbered;
-use super::{Collection, Item, decode_items};
+use super::sorted::{PREFIX_BYTES, without};
+use super::{Collection, Item, decode_items, encode_items};
 use crate::error::Result;
 use crate::layout::{Header, Type, element_key};
 use crate::mix::hash;
@@ -126,6 +127,33 @@ impl Collection {
         self.header.len = self.len().saturating_sub(removed);
         self.removed += removed;
         Ok(removed)
+    }
+
+    /// Removes distinct members that a set or sorted set has. If their deletions do not fit the program, it rewrites the others.
+    pub(crate) fn remove_popped<'a>(
+        &mut self,
+        tx: &mut Transaction<'_>,
+        members: impl ExactSizeIterator<Item = &'a Bytes> + Clone,
+    ) -> Result<()> {
+        let kept = self.len().saturating_sub(members.len());
+        if kept == 0 {
+            self.clear();
+            return Ok(());
+        }
+        let key_bytes: usize = members.clone().map(|member| member.len().min(PREFIX_BYTES)).sum();
+        if !tx.is_v3() || self.can_delete(tx, members.len(), 2 * key_bytes) {
+            return self.remove(tx, members).map(drop);
+        }
+        let (popped, is_sorted) = (BTreeSet::from_iter(members), self.of() == Type::SortedSet);
+        self.scores_stale = (is_sorted, is_sorted);
+        self.rewrite(tx, kept, self.all_subkeys(), |subkey, value| {
+            if is_sorted {
+                return without(|position| !popped.contains(&position.member), subkey, value);
+            }
+            let mut bucket = decode_items(value)?;
+            bucket.retain(|(member, _)| !popped.contains(member));
+            Ok((!bucket.is_empty()).then(|| encode_items(Vec::new(), &bucket)))
+        })
     }
 
     pub(super) fn charge_lookup(&self, tx: &mut Transaction<'_>, name: &Bytes) -> Result<()> {

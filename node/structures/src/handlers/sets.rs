@@ -59,11 +59,7 @@ fn spop(tx: &mut Transaction<'_>, mut args: Args<'_>) -> Result<Reply> {
     let (key, count) = (args.bytes()?, args.optional_count()?);
     let mut set = Collection::open(tx, key, Set)?;
     let mut popped: Vec<_> = set.sample(tx, count.unwrap_or(1))?.into_iter().map(|(member, _)| member).collect();
-    if popped.len() == set.len() {
-        set.clear();
-    } else {
-        set.remove(tx, &popped)?;
-    }
+    set.remove_popped(tx, popped.iter())?;
     set.save(tx)?;
     Ok(if count.is_some() { set_reply(popped) } else { Reply::optional(popped.pop()) })
 }

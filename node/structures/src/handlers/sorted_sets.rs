@@ -127,11 +127,7 @@ fn zrank(tx: &mut Transaction<'_>, mut args: Args<'_>, reverse: bool) -> Result<
 
 fn pop(tx: &mut Transaction<'_>, set: &mut Collection, highest: bool, count: usize) -> Result<Vec<Position>> {
     let popped = set.by_rank(tx, 0..count.min(set.len()), highest)?;
-    if count >= set.len() {
-        set.clear();
-    } else {
-        set.remove(tx, popped.iter().map(|position| &position.member))?;
-    }
+    set.remove_popped(tx, popped.iter().map(|position| &position.member))?;
     Ok(popped)
 }
 

@@ -155,6 +155,9 @@ fn a_sorted_set_is_renamed_and_loses_ranges() -> Result<()> {
             b.query::<[Option<usize>; 2]>(("ZMSCORE", "k2", element(0), element(len / 2)))?,
             [None, Some(len / 2)]
         );
+        let popped: Vec<(String, usize)> = c.query(("ZPOPMAX", "k2", len / 10))?;
+        assert!(popped.into_iter().eq((0..len / 8 * 7).rev().take(len / 10).map(|number| (element(number), number))));
+        assert_eq!(a.count(("ZCARD", "k2"))?, len / 40);
         Ok(())
     })
 }
@@ -193,6 +196,8 @@ fn a_hash_and_a_set_are_renamed_across_shards() -> Result<()> {
         let members: Vec<_> = (0..5000).map(element).collect();
         assert_eq!(c.count(("EVAL", SCRIPT, 0, "SREM", "c", members))?, 5000);
         assert_eq!([a.count(("SCARD", "c"))?, a.count(("EXISTS", "k"))?], [len - 5000, 0]);
+        let popped: Vec<String> = a.query(("EVAL", SCRIPT, 0, "SPOP", "c", len / 20))?;
+        assert_eq!([b.count(("SCARD", "c"))?, b.count(("SISMEMBER", "c", &popped[0]))?], [len / 20 * 19 - 5000, 0]);
         Ok(())
     })
 }
