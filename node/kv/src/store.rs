@@ -355,6 +355,12 @@ impl Store {
         self.for_records(Kind::Reclaim, without_values(records)).await
     }
 
+    /// As [`reclaim`](Self::reclaim), for elements of dead generations. It does not wait for the locks of their heads.
+    pub async fn reclaim_orphans(&self, elements: Vec<(Bytes, u64)>) -> Result<()> {
+        self.for_records(|list| Kind::Reclaim(wire::RecordList { orphans: true, ..list }), without_values(elements))
+            .await
+    }
+
     /// Deletes the keys of one shard that still have these versions, and for which its leader counts at most `max_reads`. Returns
     /// them in ascending order. The cluster must [run version 3](Self::runs_v3_programs).
     pub async fn evict(&self, records: Vec<(Bytes, u64)>, max_reads: u8) -> Result<Vec<Bytes>> {
@@ -385,7 +391,7 @@ impl Store {
             } else {
                 match self
                     .dispatcher
-                    .execute(operation::new(kind(wire::RecordList { records: part.to_vec() }), None))
+                    .execute(operation::new(kind(wire::RecordList { records: part.to_vec(), orphans: false }), None))
                     .await
                 {
                     Ok(Outcome::Done(_)) => continue,

@@ -147,7 +147,7 @@ pub(crate) fn stubs_among(keys: &[Bytes], source: &impl RecordSource) -> Result<
         let stub = source.record(key)?.filter(|record| record.r#type() == RecordType::Archived);
         records.extend(stub.map(|stub| v1::Record { key: stub.key, value: Bytes::new(), version: stub.version }));
     }
-    Ok(Outcome::Archived(wire::RecordList { records }))
+    Ok(Outcome::Archived(wire::RecordList { records, orphans: false }))
 }
 
 /// A record as programs see it.

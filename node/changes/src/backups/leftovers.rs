@@ -47,7 +47,7 @@ async fn pass(store: &Store, resident: &Arc<Resident<Engine>>, keys: &KeyRange) 
         if survey.is_incomplete {
             return Err(ErrorKind::Unavailable.error("a command is rewriting a collection in the restored range"));
         }
-        let garbage = [survey.expired, survey.orphans].concat();
+        let garbage = [survey.expired, survey.orphans, survey.trimmed].concat();
         found += garbage.len();
         // The shard may have changed, which is no reason to give up the restore.
         store.reclaim(garbage).await.map_err(|error| ErrorKind::Unavailable.error(error.message()))?;

@@ -220,7 +220,7 @@ impl Heads {
         let stubs = stubs.filter(|stub| stub.key != met.key).chain([met]);
         let records =
             stubs.map(|stub| v1::Record { key: stub.key.clone(), value: Bytes::new(), version: stub.version });
-        Outcome::Archived(RecordList { records: records.collect() })
+        Outcome::Archived(RecordList { records: records.collect(), orphans: false })
     }
 }
 
@@ -420,6 +420,7 @@ mod tests {
         let reply = |text: &'static str| Outcome::Reply(text.into());
         let recall = Outcome::Archived(RecordList {
             records: vec![v1::Record { key: "s".into(), value: Bytes::new(), version: 7 }],
+            orphans: false,
         });
         assert_eq!(evaluated.outcomes, [reply(":2\r\n"), reply(""), recall, reply(":3\r\n"), reply("+OK\r\n")]);
         let Update { conditions, changes } = evaluated.update;

@@ -10,7 +10,7 @@ use thermocline_shard::operation::{detailed, is_expired};
 use thermocline_shard::program::entry_of;
 use thermocline_structures::field_expiry::{Deadlines, key_expiry};
 use thermocline_structures::portable::Head;
-use thermocline_structures::{Entry, elements_end, generation_prefix, head_of, is_orphan};
+use thermocline_structures::{Entry, generation_prefix, head_of, is_orphan};
 use tokio::time::{Duration, Instant};
 
 use super::{RangeReader, confirmed};
@@ -32,8 +32,8 @@ pub struct Survey {
     pub emptied_hashes: BTreeMap<Bytes, u64>,
     /// The live hashes with expired fields.
     pub due_hashes: Vec<Bytes>,
-    /// The trimmed elements of live generations, until they join the orphans.
-    trimmed: Garbage,
+    /// The trimmed elements of live generations.
+    pub trimmed: Garbage,
     /// Whether it has left out possible garbage under a key that a command is rewriting.
     pub is_incomplete: bool,
     /// The collections with live elements.
@@ -74,24 +74,29 @@ impl RangeReader {
         let keys = part.clone();
         let take = |shard, clock_ms| self.bulk(move |engine| Survey::take(engine, &shard, &keys, now_ms.max(clock_ms)));
         let mut survey = confirmed(resident, locked, consistency, take).await?;
-        let mut staging = remove_staging(&mut survey.trimmed, resident);
+        let ledger = resident.ledger();
+        // Their reclaim would wait for the lock.
+        let mut spared = spare(&mut survey.trimmed, |head, _| ledger.staging_since(head).is_some());
         if !survey.orphans.is_empty() {
             // The snapshot may have had half of a restore's entry, with elements but not their head. This read waits for the rest.
             let mut orphans = std::mem::take(&mut survey.orphans);
             let check = |_, _| async move {
                 // Before the snapshot: a transaction may finish at any time.
-                let head = remove_staging(&mut orphans, resident);
-                self.bulk(move |engine| still_orphans(engine, orphans)).await.map(|orphans| (orphans, head))
+                let staged = spare(&mut orphans, |head, version| {
+                    ledger.staging_since(head).is_some_and(|since| version >= since)
+                });
+                self.bulk(move |engine| still_orphans(engine, orphans)).await.map(|orphans| (orphans, staged))
             };
-            let (orphans, head) = confirmed(resident, locked, consistency, check).await?;
-            (survey.orphans, staging) = (orphans, staging.max(head));
+            let (orphans, staged) = confirmed(resident, locked, consistency, check).await?;
+            (survey.orphans, spared) = (orphans, spared.max(staged));
         }
-        if let Some(head) = staging {
-            survey.is_incomplete = true;
-            // Its further elements would be left out too.
-            survey.unread = survey.unread.map(|key| key.max(elements_end(&head))).filter(|key| part.contains(key));
+        survey.is_incomplete = spared.is_some();
+        if let Some(generation) = spared.as_deref().and_then(generation_prefix).map(KeyRange::prefix)
+            && let Some(end) = generation.end().map(Bytes::copy_from_slice)
+        {
+            // The rest of that generation would be spared too.
+            survey.unread = survey.unread.map(|key| key.max(end)).filter(|key| part.contains(key));
         }
-        survey.orphans.append(&mut survey.trimmed);
         Ok(survey)
     }
 }
@@ -170,16 +175,10 @@ impl Survey {
     }
 }
 
-/// Removes the elements whose head is being rewritten: they may be staged, and a reclaim would wait for the lock. Returns the last
-/// such head.
-fn remove_staging(elements: &mut Garbage, resident: &Resident<Engine>) -> Option<Bytes> {
-    let mut last = None;
-    elements.retain(|(key, _)| {
-        let Some(head) = head_of(key).filter(|head| resident.ledger().is_staging(head)) else { return true };
-        last = Some(key.slice_ref(head));
-        false
-    });
-    last
+/// Removes the elements that `is_spared` selects by their head's key and their version, and returns the last of them.
+fn spare(elements: &mut Garbage, is_spared: impl Fn(&[u8], u64) -> bool) -> Option<Bytes> {
+    let spared = elements.extract_if(.., |(key, version)| head_of(key).is_some_and(|head| is_spared(head, *version)));
+    spared.last().map(|(key, _)| key)
 }
 
 /// The elements that are orphans now too.

@@ -22,6 +22,11 @@ async fn fill(store: &Store, key: &str) {
     }
 }
 
+fn staged_element(head: &[u8]) -> Change {
+    let element = plain([&elements_start(head)[..], &[7; 9]].concat().into(), Some("staged".into()));
+    Change { r#type: RecordType::Element.into(), ..element }
+}
+
 /// Sweeps the shard of `key`, and returns the number of records that were deleted.
 async fn sweep(cluster: &Cluster, store: &Store, key: &str) -> crate::Result<usize> {
     let resident = cluster.resident(key.as_bytes()).unwrap();
@@ -29,8 +34,9 @@ async fn sweep(cluster: &Cluster, store: &Store, key: &str) -> crate::Result<usi
     let (mut rest, mut deleted) = (Some(shard.clone()), 0);
     while let Some(part) = rest {
         let survey = store.ranges().survey(&resident, &shard, &part, 0).await?;
-        deleted += survey.orphans.len();
-        store.reclaim(survey.orphans).await?;
+        deleted += survey.orphans.len() + survey.trimmed.len();
+        store.reclaim_orphans(survey.orphans).await?;
+        store.reclaim(survey.trimmed).await?;
         rest = survey.unread.map(|key| shard.from_key(&key));
     }
     Ok(deleted)
@@ -84,8 +90,7 @@ async fn a_renewed_lock_admits_reads_and_protects_staged_elements_until_its_rene
     call(&store, &["SET", "k", "old"]).await;
     assert!(transaction.lock(shards, vec![key.clone()], 1500).await.unwrap().is_none());
     let lease = transaction.lease(0);
-    let element = plain([&elements_start(&key)[..], &[7; 9]].concat().into(), Some("staged".into()));
-    let element = Change { r#type: RecordType::Element.into(), ..element };
+    let element = staged_element(&key);
     assert!(lease.renew(shards, vec![key.clone()], vec![element.clone()]).await.unwrap());
     for _ in 0..12 {
         assert_eq!(store.get(key.clone()).await.unwrap().unwrap().value, "old");
@@ -124,7 +129,7 @@ async fn no_read_reports_a_key_as_expired_while_a_renewed_lock_may_bring_it_back
 
 #[suite::slow]
 #[tokio::test]
-async fn the_sweep_passes_a_key_that_is_being_rewritten() {
+async fn the_sweep_spares_only_the_staged_elements_of_a_key_that_is_being_rewritten() {
     let cluster = Cluster::start(&[]).await;
     let (store, key) = (cluster.store(), Bytes::from("k"));
     for name in ["a", "k", "z"] {
@@ -133,12 +138,12 @@ async fn the_sweep_passes_a_key_that_is_being_rewritten() {
     }
     let (shards, mut transaction) = (store.dispatcher(), Transaction::new(None));
     assert!(transaction.lock(shards, vec![key.clone()], 60_000).await.unwrap().is_none());
-    assert!(transaction.lease(0).renew(shards, vec![key], Vec::new()).await.unwrap());
-    assert_eq!(sweep(&cluster, &store, "k").await.unwrap(), 400);
+    assert!(transaction.lease(0).renew(shards, vec![key.clone()], vec![staged_element(&key)]).await.unwrap());
+    assert_eq!(sweep(&cluster, &store, "k").await.unwrap(), 600);
     let resident = cluster.resident(b"k").unwrap();
     let shard = resident.descriptor().unwrap().range;
     assert!(store.ranges().survey(&resident, &shard, &shard, 0).await.unwrap().is_incomplete);
     transaction.clean_up(shards).await;
-    assert_eq!(sweep(&cluster, &store, "k").await.unwrap(), 200);
+    assert_eq!(sweep(&cluster, &store, "k").await.unwrap(), 1);
     cluster.stop().await;
 }

@@ -177,8 +177,9 @@ impl Sweeper {
         if survey.is_incomplete {
             segment.sweep_by(now_ms.saturating_add(RETRY_MS));
         }
-        let Survey { expired, orphans, unread, emptied_hashes, due_hashes, .. } = survey;
-        let (keys, orphaned): (Vec<_>, _) = (expired.iter().map(|(key, _)| key.clone()).collect(), orphans.len());
+        let Survey { expired, orphans, trimmed, unread, emptied_hashes, due_hashes, .. } = survey;
+        let (keys, orphaned): (Vec<_>, _) =
+            (expired.iter().map(|(key, _)| key.clone()).collect(), orphans.len() + trimmed.len());
         Box::pin(self.store.reclaim(expired)).await?;
         self.metrics.expired.inc_by(keys.len() as u64);
         self.metrics.expired_fields.inc_by(emptied_hashes.values().sum());
@@ -187,7 +188,8 @@ impl Sweeper {
             Box::pin(redis.expired(keys)).await;
             Box::pin(redis.fields_expired(emptied)).await;
         }
-        Box::pin(self.store.reclaim(orphans)).await?;
+        Box::pin(self.store.reclaim_orphans(orphans)).await?;
+        Box::pin(self.store.reclaim(trimmed)).await?;
         self.metrics.orphaned.inc_by(orphaned as u64);
         if !Box::pin(self.reclaim_fields(&due_hashes)).await? {
             segment.sweep_by(now_ms);

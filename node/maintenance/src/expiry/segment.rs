@@ -56,7 +56,10 @@ impl Segment {
     pub(super) fn remaining(survey: &Survey, now_ms: u64) -> Self {
         let mut segment = Self::of(survey.live_weight, survey.expiring.clone());
         // The schedule may forget a head, and a reclaim skips keys that a transaction has locked.
-        let has_garbage = !(survey.expired.is_empty() && survey.orphans.is_empty() && survey.due_hashes.is_empty());
+        let has_garbage = !(survey.expired.is_empty()
+            && survey.orphans.is_empty()
+            && survey.trimmed.is_empty()
+            && survey.due_hashes.is_empty());
         if has_garbage || !survey.heads.is_empty() {
             segment.sweep_routinely_by(now_ms.saturating_add(MAX_DELAY_MS));
         }

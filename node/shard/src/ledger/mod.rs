@@ -185,10 +185,10 @@ impl Ledger {
         state.blocks(kind) && extent(kind).is_some_and(|keys| state.has_renewed_lock(&keys))
     }
 
-    /// Whether a transaction may have staged elements for this head. They look like orphans until it has finished.
+    /// The lowest version of the elements that a transaction may have staged for this head. They look like orphans until it has finished.
     #[doc(hidden)]
-    pub fn is_staging(&self, head: &[u8]) -> bool {
-        self.published.read().0.lock_of(head).is_some_and(|lock| lock.renewal.is_some())
+    pub fn staging_since(&self, head: &[u8]) -> Option<u64> {
+        self.published.read().0.lock_of(head).filter(|lock| lock.renewal.is_some()).map(|lock| lock.version)
     }
 
     pub(crate) fn is_locked(&self, key: &[u8]) -> bool {

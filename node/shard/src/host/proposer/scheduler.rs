@@ -396,7 +396,8 @@ fn readiness<R>(request: &Request, entries: &Entries<R>, now: Instant) -> Readin
     let Some(kind) = &request.operation.kind else { return Readiness::Ready };
     // A transaction may write a trimmed element again, and its later steps take no latch.
     let has_locked_head = |record: &Record| head_of(&record.key).is_some_and(|head| entries.ledger.is_locked(head));
-    if entries.ledger.blocks(kind) || matches!(kind, Kind::Reclaim(list) if list.records.iter().any(has_locked_head)) {
+    let may_conflict = matches!(kind, Kind::Reclaim(list) if !list.orphans && list.records.iter().any(has_locked_head));
+    if entries.ledger.blocks(kind) || may_conflict {
         let is_late = request.arrived.is_some_and(|arrived| now - arrived >= LOCK_WAIT);
         // A range delete spares the collections that its sender has seen, and staging may create another.
         let is_outdated = matches!(kind, Kind::DeleteRange(_)) && entries.ledger.waits_for_staging(kind);

@@ -131,7 +131,7 @@ fn commit(transaction: &wire::TransactionId, version: u64) -> Kind {
 }
 
 fn listed(key: &'static str, version: u64) -> wire::RecordList {
-    wire::RecordList { records: vec![v1::Record { key: key.into(), value: "put".into(), version }] }
+    wire::RecordList { records: vec![v1::Record { key: key.into(), value: "put".into(), version }], orphans: false }
 }
 
 #[test]

@@ -186,7 +186,7 @@ impl<'a> Peers<'a> {
         let stub =
             |record: DetailedRecord| v1::Record { key: record.key, value: Bytes::new(), version: record.version };
         let records = self.stored_in(start, end)?.into_iter().map(stub).collect();
-        self.execute(Operation::Archive(wire::RecordList { records })).map(drop)
+        self.execute(Operation::Archive(wire::RecordList { records, orphans: false })).map(drop)
     }
 
     pub(crate) fn until_shipped(&self) -> Result<()> {

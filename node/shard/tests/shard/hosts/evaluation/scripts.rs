@@ -97,7 +97,10 @@ async fn a_script_that_needs_another_shard_has_no_effect_on_its_group() {
 async fn a_script_asks_for_the_recall_of_an_undeclared_stub() {
     let (fleet, leader) = alone().await;
     let Outcome::Done(version) = leader.run(Kind::Update(put("n", "1"))).await else { panic!("not written") };
-    let stubs = wire::RecordList { records: vec![v1::Record { key: "n".into(), value: Bytes::new(), version }] };
+    let stubs = wire::RecordList {
+        records: vec![v1::Record { key: "n".into(), value: Bytes::new(), version }],
+        orphans: false,
+    };
     leader.run(Kind::Archive(stubs.clone())).await;
     assert_eq!(leader.run(script(INCREMENT, "a")).await, Outcome::Archived(stubs));
     fleet.stop().await;

@@ -7,7 +7,7 @@ mod transfer;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use serde_json::json;
 use thermocline_harness::requests::noise;
@@ -132,6 +132,31 @@ fn strings_of_64_mib_work_through_every_node() -> Result<()> {
     ensure!(refusal.to_string() == "ERR an argument exceeds the limit of 64 MiB", "{refusal}");
     ensure!(text(redis.call("STRLEN k:1"))? == len.to_string());
     check_memory(&cluster)?;
+    cluster.finish()
+}
+
+#[suite::long]
+#[test]
+fn a_large_string_that_is_overwritten_without_pause_is_swept() -> Result<()> {
+    const CHUNKS: usize = 2500;
+    const MAX_WRITES: usize = 100;
+    let (cluster, value) = (start(&[])?, value(0, CHUNKS << 12));
+    let overwrite = |node| {
+        let mut redis = connect(&cluster, node)?;
+        for _ in 0..MAX_WRITES {
+            // It may time out behind the other writer's lock.
+            send(&mut redis, "SET k", &value)?;
+            if cluster.total("thermocline_sweep_orphaned_elements_total")? >= (20 * CHUNKS) as f64 {
+                return text(redis.call("GET k"));
+            }
+        }
+        bail!("the former values still take their space")
+    };
+    std::thread::scope(|scope| {
+        let other = scope.spawn(|| overwrite(NODES[1]));
+        ensure!(overwrite(NODES[0])? == value && other.join().unwrap()? == value);
+        Ok(())
+    })?;
     cluster.finish()
 }
 
