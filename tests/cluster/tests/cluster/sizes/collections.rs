@@ -234,6 +234,56 @@ fn a_rename_is_atomic_when_its_leader_is_killed() -> Result<()> {
     cluster.finish()
 }
 
+#[suite::long]
+#[test]
+fn trims_removals_bits_and_restores_are_atomic_when_their_leader_is_killed() -> Result<()> {
+    const LEN: usize = 100_000;
+    /// Each run trims a list and a stream by their bounds, rewrites a sorted set, and writes to another shard.
+    const WORK: &str = "local run = redis.call('INCR', 'a:runs')
+        redis.call('LTRIM', 'klist', ARGV[1], -1)
+        redis.call('XTRIM', 'kstream', 'MINID', run * ARGV[1] + 1)
+        redis.call('SETBIT', 'kbits', 4000000000 + run, 1)
+        redis.call('ZREMRANGEBYRANK', 'kzset', 0, ARGV[1] - 1)";
+    let cluster = start(&BOUNDARIES)?;
+    let mut client = Client::connect(&cluster, NODES[0])?;
+    client.fill(["RPUSH", "klist"], LEN, element)?;
+    client.fill(["ZADD", "kzset"], LEN, |number| (number, element(number)))?;
+    client.fill_stream("kstream", LEN)?;
+    let (payload, mut runs) = (client.query::<Vec<u8>>(("DUMP", "klist"))?, 0);
+    for (round, delay_ms) in [0, 600, 300].into_iter().enumerate() {
+        let (shard, copy) = (cluster.shard_of("k")?, format!("kcopy{round}"));
+        // The last round also kills the node that coordinates.
+        let mut client = Client::connect(&cluster, if round < 2 { shard.witness()? } else { &shard.leader })?;
+        let mut block = redis::pipe();
+        block.atomic().cmd("EVAL").arg((WORK, 0, LEN / 4)).cmd("RESTORE").arg((&copy, 0, &payload));
+        let working = std::thread::spawn(move || block.exec(&mut client.0));
+        while cluster.metric(&shard.leader, LOCKS)? == 0.0 {
+            ensure!(!working.is_finished(), "the block has ended before the kill: {:?}", working.join());
+        }
+        std::thread::sleep(Duration::from_millis(delay_ms));
+        let pid = cluster.pid(&shard.leader)?;
+        cluster.kill(&shard.leader)?;
+        let outcome = working.join().unwrap();
+        assert!(outcome.is_ok() || round == 2, "{outcome:?}");
+        until("the node has restarted", || cluster.pid(&shard.leader).is_ok_and(|now| now != pid));
+        until("the locks are gone", || cluster.total(LOCKS).is_ok_and(|locks| locks == 0.0));
+        cluster.settled_shards()?;
+
+        let mut client = Client::connect(&cluster, shard.witness()?)?;
+        let restored = client.count(("LLEN", &copy))?;
+        assert!(restored == LEN || (restored == 0 && outcome.is_err()), "{restored}");
+        runs += restored / LEN;
+        assert_eq!([client.count(("GET", "a:runs"))?, client.count(("BITCOUNT", "kbits"))?], [runs; 2]);
+        let kept = runs * LEN / 4..LEN;
+        for read in [("LRANGE", "klist", 0, -1), ("ZRANGE", "kzset", 0, -1)] {
+            assert!(client.query::<Vec<String>>(read)?.into_iter().eq(kept.clone().map(element)), "{read:?}");
+        }
+        assert_eq!(client.count(("XLEN", "kstream"))?, kept.len());
+        assert_eq!(client.first_id("kstream")?, format!("{}-0", kept.start + 1));
+    }
+    cluster.finish()
+}
+
 #[suite::slow]
 #[test]
 fn trimmed_collections_are_swept_and_survive_a_backup_and_an_export() -> Result<()> {
