@@ -1,5 +1,7 @@
 //! Targets for Redis programs and the RDB codec.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use thermocline_structures::rdb::{self, FileReader};
 use thermocline_structures::{Memory, Options, Output, Program, Protocol, lookup, reply_len, run};
@@ -7,8 +9,18 @@ use thermocline_structures::{Memory, Options, Output, Program, Protocol, lookup,
 const NOW_MS: u64 = 1_700_000_000_000;
 const MAX_RECORDS: usize = 1 << 14;
 
+/// The payload of a stream with the ids from 1 to 17,000.
+static LONG_STREAM: LazyLock<Bytes> = LazyLock::new(|| {
+    let mut database = Database::default();
+    for id in 1..=17_000 {
+        database.call(&["XADD".into(), "k".into(), id.to_string().into(), "f".into(), "v".into()]);
+    }
+    database.dump("k").unwrap_or_default()
+});
+
 #[derive(Default)]
 struct Database {
+    runs_v2: bool,
     memory: Memory,
     programs: u64,
     elapsed_ms: u64,
@@ -18,7 +30,7 @@ impl Database {
     /// Runs one command, and checks that it has one reply and writes only if it may.
     fn call(&mut self, words: &[Bytes]) -> Bytes {
         self.programs += 1;
-        let options = Options { is_v3: true, events: u16::MAX, ..Options::default() };
+        let options = Options { is_v3: !self.runs_v2, events: u16::MAX, ..Options::default() };
         let mut program = Program::with_options(Protocol::Resp3, self.programs, 0, &options);
         program.push(words);
         let Ok(effects) = run(&program.encode(), NOW_MS + self.elapsed_ms, &mut self.memory);
@@ -65,10 +77,15 @@ pub fn rdb(input: &[u8]) {
 }
 
 /// Runs the input as the code of a program, and each of its lines as a command. `+++` stands for a value that is too large for a head,
-/// and the first `***` for so many words that their collection is packed, or trimmed by its bounds.
+/// and the first `***` for so many words that their collection is packed, or trimmed by its bounds. A first line `STREAM` makes
+/// `k` such a stream, and `V2` selects that program version.
 pub fn program(input: &[u8]) {
     let (input, mut database) = (Bytes::copy_from_slice(input), Database::default());
     let Ok(_) = run(&input, NOW_MS, &mut Memory::default());
+    database.runs_v2 = input.starts_with(b"V2\n");
+    if input.starts_with(b"STREAM\n") {
+        assert_eq!(database.restore("k", LONG_STREAM.clone()), "+OK\r\n");
+    }
     let mut many = (0..20_000).map(|number: u32| Bytes::from(number.to_string()));
     for line in input.split(|byte| *byte == b'\n') {
         let word = |word: &[u8]| if word == b"+++" { vec![b'+'; 9000].into() } else { input.slice_ref(word) };
