@@ -14,6 +14,7 @@ pub trait WriteObserver: Send + Sync {
     fn written(&self, key: &[u8], attributes: Attributes);
 
     /// Follows [`written`](Self::written) for a put of a collection's head, with its value.
+    #[doc(hidden)]
     fn collection_written(&self, _key: &[u8], _head: &[u8]) {}
 
     /// An install or a range delete has replaced the content of a range.
