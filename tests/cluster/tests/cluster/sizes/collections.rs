@@ -7,27 +7,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use redis::{Connection, FromRedisValue, ToRedisArgs};
-use serde_json::json;
-use thermocline_harness::{Cluster, NODES, Spec, Valkey, setting, until};
+use thermocline_harness::{Cluster, NODES, Valkey, setting, until};
 
-/// The keys that start with `k` share a shard.
-const BOUNDARIES: [&str; 7] = ["b", "d", "f", "j", "m", "r", "w"];
-const MEMORY_KIB: u64 = 512 << 10;
+use super::{EIGHT_SHARDS, MEMORY_KIB, start};
+
 const LOCKS: &str = "thermocline_transaction_locks";
 const SWEPT: &str = "thermocline_sweep_orphaned_elements_total";
 /// Runs its arguments as a command, and counts its runs in a key of another shard.
 const SCRIPT: &str = "redis.call('INCR', 'a:runs') return redis.call(unpack(ARGV))";
-
-fn start(boundaries: &[&str]) -> Result<Cluster> {
-    let mut spec = Spec::default().redis().paused().pool(json!({"resources": {"limits": {"memory": "512Mi"}}}));
-    for tier in ["hot", "warm", "cold"] {
-        spec = spec.object("StorageTier", tier, json!({"size": "2Gi"}));
-    }
-    let cluster = Cluster::start(spec)?;
-    boundaries.iter().try_for_each(|key| cluster.split(key))?;
-    cluster.until_features_are_enabled()?;
-    Ok(cluster)
-}
 
 /// An element of 150 bytes. They sort by their numbers.
 fn element(number: usize) -> String {
@@ -88,7 +75,7 @@ impl Client {
 
 /// Runs `work` with a client on each node and the number of elements, while another client uses a key of the same shard.
 fn at_full_size(work: impl FnOnce(&Cluster, &mut [Client; 3], usize) -> Result<()>) -> Result<()> {
-    let (cluster, is_done) = (start(&BOUNDARIES)?, AtomicBool::new(false));
+    let (cluster, is_done) = (start(&EIGHT_SHARDS)?, AtomicBool::new(false));
     let [first, second, third] = NODES.map(|node| Client::connect(&cluster, node));
     let (mut clients, mut neighbour) = ([first?, second?, third?], Client::connect(&cluster, NODES[0])?);
     let processes = cluster.processes()?;
@@ -244,7 +231,7 @@ fn trims_removals_bits_and_restores_are_atomic_when_their_leader_is_killed() -> 
         redis.call('XTRIM', 'kstream', 'MINID', run * ARGV[1] + 1)
         redis.call('SETBIT', 'kbits', 4000000000 + run, 1)
         redis.call('ZREMRANGEBYRANK', 'kzset', 0, ARGV[1] - 1)";
-    let cluster = start(&BOUNDARIES)?;
+    let cluster = start(&EIGHT_SHARDS)?;
     let mut client = Client::connect(&cluster, NODES[0])?;
     client.fill(["RPUSH", "klist"], LEN, element)?;
     client.fill(["ZADD", "kzset"], LEN, |number| (number, element(number)))?;

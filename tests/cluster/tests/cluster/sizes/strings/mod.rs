@@ -9,27 +9,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use serde_json::json;
 use thermocline_harness::requests::noise;
-use thermocline_harness::{Cluster, NODES, Spec, setting, until};
+use thermocline_harness::{Cluster, NODES, setting, until};
 use thermocline_structures::rdb;
 
+use super::{EIGHT_SHARDS, MEMORY_KIB, start};
 use crate::structures::connection::{Connection, Frame, command};
 
 const MIB: usize = 1 << 20;
-const EIGHT_SHARDS: [&str; 7] = ["b", "d", "f", "j", "m", "r", "w"];
-const MEMORY_KIB: u64 = 512 << 10;
-
-fn start(boundaries: &[&str]) -> Result<Cluster> {
-    let mut spec = Spec::default().redis().paused().pool(json!({"resources": {"limits": {"memory": "512Mi"}}}));
-    for tier in ["hot", "warm", "cold"] {
-        spec = spec.object("StorageTier", tier, json!({"size": "2Gi"}));
-    }
-    let cluster = Cluster::start(spec)?;
-    boundaries.iter().try_for_each(|key| cluster.split(key))?;
-    cluster.until_features_are_enabled()?;
-    Ok(cluster)
-}
 
 fn connect(cluster: &Cluster, node: &str) -> Result<Connection> {
     Connection::open(cluster.redis(node)?)
