@@ -10,7 +10,9 @@ mod retry;
 mod store_sink;
 
 pub use file::{FileImport, Resumption};
-pub use live::{LiveImport, Server, follow};
+#[doc(hidden)]
+pub use live::follow;
+pub use live::{LiveImport, Server};
 pub use pipeline::{Import, RERUN};
 pub use rdb::{import_rdb, verify_rdb};
 pub use records::{BatchSink, SortedSink};

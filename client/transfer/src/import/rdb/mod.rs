@@ -146,7 +146,7 @@ impl Source for RdbSource<'_> {
                     let database = checked_database(key.database);
                     let Some((name, content)) = self.convert(key, elements)? else { continue };
                     if let (Some(replica), Ok(database)) = (&mut self.replica, database) {
-                        replica.record(Loaded { database, name: name.clone(), deadlines, earliest_ms });
+                        replica.record(Loaded { database, name: name.clone(), deadlines, earliest_ms })?;
                     }
                     self.write_name(name, content.head()).await?;
                     return Ok(Some(content.into_entry()));

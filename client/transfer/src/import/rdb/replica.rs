@@ -23,7 +23,7 @@ pub(in crate::import) trait Replica {
     /// The earliest deadline that the next key may be written with.
     fn earliest_deadline_ms(&self) -> u64;
 
-    fn record(&mut self, key: Loaded);
+    fn record(&mut self, key: Loaded) -> std::io::Result<()>;
 
     fn add_library(&mut self, source: Bytes);
 }

@@ -91,7 +91,7 @@ impl Follow {
         }
         // The last check that no hold has run out.
         self.mirror.next_review_ms = 0;
-        self.mirror.review(0).await?;
+        self.mirror.review().await?;
         Ok(differences)
     }
 }

@@ -25,6 +25,8 @@ pub(super) enum Error {
     Protocol(&'static str),
     #[error("cannot spool the source's data in $TMPDIR: {0}")]
     Spool(io::Error),
+    #[error("cannot index the source's keys in $TMPDIR: {0}")]
+    Index(#[from] rusqlite::Error),
     #[error("cannot load the snapshot: {}", chain(&**.0))]
     Load(Box<Stop>),
     #[error("cannot apply {command}: {reason}")]

@@ -1,11 +1,11 @@
-//! The keys that this import has written, so that it deletes no others. Pure.
+//! The keys that this import has written, so that it deletes no others.
 
-use std::collections::HashSet;
-
-use thermocline_structures::keys::DATABASES;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::write::Key;
+use super::{error::Result, scratch::Scratch, write::Key};
+
+const SCHEMA: &str = "CREATE TABLE live (db, hash, PRIMARY KEY (db, hash)) WITHOUT ROWID;
+    CREATE TABLE stale (db, hash, PRIMARY KEY (db, hash)) WITHOUT ROWID";
 
 /// Whose a key of the cluster is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,54 +17,55 @@ pub(super) enum Origin {
     Cluster,
 }
 
-/// The hashes of the names in one database.
-#[derive(Default)]
-struct Names {
-    current: HashSet<u128>,
-    stale: HashSet<u128>,
-}
-
-/// Every key that the source has is current.
-#[derive(Default)]
-pub(super) struct Imported([Names; DATABASES as usize]);
+/// Every key that the source has is live.
+pub(super) struct Imported(Scratch);
 
 impl Imported {
-    pub(super) fn origin(&self, key: &Key) -> Origin {
-        let (names, hash) = (&self.0[usize::from(key.database)], xxh3_128(&key.name));
-        match (names.current.contains(&hash), names.stale.contains(&hash)) {
-            (true, _) => Origin::Source,
-            (_, true) => Origin::Stale,
-            _ => Origin::Cluster,
-        }
+    pub(super) fn new() -> Result<Self> {
+        Scratch::new(SCHEMA).map(Self)
+    }
+
+    pub(super) fn origin(&self, key: &Key) -> Result<Origin> {
+        Ok(if self.0.value("SELECT count(*) FROM live WHERE db = ? AND hash = ?", row(key))? {
+            Origin::Source
+        } else if self.0.value("SELECT count(*) FROM stale WHERE db = ? AND hash = ?", row(key))? {
+            Origin::Stale
+        } else {
+            Origin::Cluster
+        })
     }
 
     /// Returns whether the source cannot have had the key.
-    pub(super) fn add(&mut self, key: &Key) -> bool {
-        self.0[usize::from(key.database)].current.insert(xxh3_128(&key.name))
+    pub(super) fn add(&mut self, key: &Key) -> Result<bool> {
+        self.0.change("INSERT OR IGNORE INTO live VALUES (?, ?)", row(key))
     }
 
-    /// Returns whether the key was current.
-    pub(super) fn remove(&mut self, key: &Key) -> bool {
-        let (names, hash) = (&mut self.0[usize::from(key.database)], xxh3_128(&key.name));
-        let was_current = names.current.remove(&hash);
-        names.stale.extend(was_current.then_some(hash));
-        was_current
+    /// Returns whether the key was live.
+    pub(super) fn remove(&mut self, key: &Key) -> Result<bool> {
+        let was_live = self.0.change("DELETE FROM live WHERE db = ? AND hash = ?", row(key))?;
+        if was_live {
+            self.0.change("INSERT OR IGNORE INTO stale VALUES (?, ?)", row(key))?;
+        }
+        Ok(was_live)
     }
 
-    pub(super) fn remove_database(&mut self, database: u8) {
-        let Names { current, stale } = &mut self.0[usize::from(database)];
-        std::mem::swap(current, stale);
-        stale.extend(std::mem::take(current));
+    pub(super) fn remove_database(&mut self, database: u8) -> Result<()> {
+        self.0.change("INSERT OR IGNORE INTO stale SELECT * FROM live WHERE db = ?", [database])?;
+        self.0.change("DELETE FROM live WHERE db = ?", [database]).map(drop)
     }
 
-    pub(super) fn has_stale(&self, database: u8) -> bool {
-        !self.0[usize::from(database)].stale.is_empty()
+    pub(super) fn has_stale(&self, database: u8) -> Result<bool> {
+        self.0.value("SELECT EXISTS (SELECT * FROM stale WHERE db = ?)", [database])
     }
 
     /// The cluster no longer has any stale key.
-    pub(super) fn confirm_deletions(&mut self) {
-        self.0.iter_mut().for_each(|names| names.stale = HashSet::new());
+    pub(super) fn confirm_deletions(&mut self) -> Result<()> {
+        self.0.change("DELETE FROM stale", ()).map(drop)
     }
+}
+
+fn row(key: &Key) -> (u8, [u8; 16]) {
+    (key.database, xxh3_128(&key.name).to_be_bytes())
 }
 
 #[cfg(test)]
@@ -74,18 +75,19 @@ mod tests {
 
     #[test]
     fn a_key_whose_deletion_was_lost_is_still_stale_after_a_new_snapshot() {
-        let mut imported = Imported::default();
+        let mut imported = Imported::new().unwrap();
         assert_eq!(
-            ["kept", "dropped", "deleted", "kept"].map(|name| imported.add(&key(name))),
+            ["kept", "dropped", "deleted", "kept"].map(|name| imported.add(&key(name)).unwrap()),
             [true, true, true, false]
         );
-        assert_eq!(["deleted", "other"].map(|name| imported.remove(&key(name))), [true, false]);
-        imported.remove_database(0);
-        imported.add(&key("kept"));
-        let origins =
-            |imported: &Imported| ["kept", "dropped", "deleted", "other"].map(|name| imported.origin(&key(name)));
+        assert_eq!(["deleted", "other"].map(|name| imported.remove(&key(name)).unwrap()), [true, false]);
+        imported.remove_database(0).unwrap();
+        imported.add(&key("kept")).unwrap();
+        let origins = |imported: &Imported| {
+            ["kept", "dropped", "deleted", "other"].map(|name| imported.origin(&key(name)).unwrap())
+        };
         assert_eq!(origins(&imported), [Origin::Source, Origin::Stale, Origin::Stale, Origin::Cluster]);
-        imported.confirm_deletions();
+        imported.confirm_deletions().unwrap();
         assert_eq!(origins(&imported), [Origin::Source, Origin::Cluster, Origin::Cluster, Origin::Cluster]);
     }
 }

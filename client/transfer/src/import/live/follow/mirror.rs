@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use redis::Value;
 
 use super::{
-    deadlines::{Deadlines, MAX_RELEASES},
+    deadlines::Deadlines,
     error::{Error, Result},
     imported::{Imported, Origin},
     lane::{Lanes, MARKER_DATABASE},
@@ -69,23 +69,23 @@ impl Mirror {
     pub(super) async fn stage(&mut self, steps: Vec<Step>) -> Result<()> {
         for step in steps {
             match step {
-                Step::Run(write) => self.stage_write(write),
-                Step::Delete(key) => self.stage_deletion(&key),
+                Step::Run(write) => self.stage_write(write)?,
+                Step::Delete(key) => self.stage_deletion(&key)?,
                 Step::DeleteFields(key, fields) => {
-                    fields.iter().for_each(|field| self.ledger.lock().deadlines.forget(&key, Some(field)));
+                    fields.iter().try_for_each(|field| self.ledger.lock().deadlines.forget(&key, Some(field)))?;
                     self.staged.push(Write::on(&key, "HDEL", fields));
                 }
                 Step::Expire(key, at_ms) => {
-                    let stored_ms = self.ledger.lock().deadlines.set(&key, None, at_ms, self.clock.now_ms());
+                    let stored_ms = self.ledger.lock().deadlines.set(&key, None, at_ms, self.clock.now_ms())?;
                     self.staged.push(Write::on(&key, "PEXPIREAT", [decimal(stored_ms)]));
                 }
                 Step::ExpireFields { key, mut fields, at_ms, condition } => {
                     if let Some(condition) = condition {
                         fields = Box::pin(self.select_fields(&key, fields, at_ms, condition)).await?;
                     }
-                    self.stage_field_deadline(&key, &fields, at_ms);
+                    self.stage_field_deadline(&key, &fields, at_ms)?;
                 }
-                Step::Inherit { from, to } => self.ledger.lock().deadlines.inherit(&from, to),
+                Step::Inherit { from, to } => self.ledger.lock().deadlines.inherit(&from, &to)?,
                 Step::Flush(database) => Box::pin(self.flush(database)).await?,
                 Step::LoadLibrary(source) => Box::pin(self.load_library(source)).await?,
                 Step::DeleteLibrary(name) => Box::pin(self.delete_library(name)).await?,
@@ -98,30 +98,33 @@ impl Mirror {
     }
 
     /// A key that is new to the source must be new to the cluster too, or the command would have another result there.
-    fn stage_write(&mut self, write: Write) {
-        let imported = &mut self.ledger.lock().imported;
-        for key in write.keys().iter().filter(|key| imported.add(key)) {
-            self.staged.push(Write::on(key, "DEL", []).purpose(Purpose::Replace));
+    fn stage_write(&mut self, write: Write) -> Result<()> {
+        for key in write.keys() {
+            if self.ledger.lock().imported.add(&key)? {
+                self.staged.push(Write::on(&key, "DEL", []).purpose(Purpose::Replace));
+            }
         }
         self.staged.push(write);
+        Ok(())
     }
 
-    fn stage_deletion(&mut self, key: &Key) {
+    fn stage_deletion(&mut self, key: &Key) -> Result<()> {
         let mut ledger = self.ledger.lock();
-        ledger.deadlines.forget_key(key);
-        if ledger.imported.remove(key) {
+        if ledger.imported.remove(key)? {
             self.staged.push(Write::on(key, "DEL", []));
         }
+        ledger.deadlines.forget_key(key)
     }
 
-    fn stage_field_deadline(&mut self, key: &Key, fields: &[Bytes], at_ms: u64) {
+    fn stage_field_deadline(&mut self, key: &Key, fields: &[Bytes], at_ms: u64) -> Result<()> {
         let (mut ledger, now_ms, mut stored_ms) = (self.ledger.lock(), self.clock.now_ms(), None);
         for field in fields {
-            stored_ms = Some(ledger.deadlines.set(key, Some(field), at_ms, now_ms));
+            stored_ms = Some(ledger.deadlines.set(key, Some(field), at_ms, now_ms)?);
         }
         if let Some(stored_ms) = stored_ms {
             self.staged.push(Write::on(key, "HPEXPIREAT", [decimal(stored_ms)].into_iter().chain(field_list(fields))));
         }
+        Ok(())
     }
 
     /// The fields that met a condition at the source. The cluster knows which have a deadline, and the ledger what it was there.
@@ -135,12 +138,15 @@ impl Mirror {
         self.apply().await?;
         let query = Write::on(key, "HPEXPIRETIME", field_list(&fields));
         let stored: Vec<i64> = self.port.request(key.database, &query.words).await?;
-        let deadlines = &self.ledger.lock().deadlines;
-        let selected = fields.into_iter().zip(stored).filter(|(field, stored_ms)| {
-            let current_ms = u64::try_from(*stored_ms).ok().map(|ms| deadlines.of_field(key, field).unwrap_or(ms));
-            *stored_ms != NO_FIELD && condition.holds(current_ms, at_ms)
-        });
-        Ok(selected.map(|(field, _)| field).collect())
+        let mut selected = Vec::new();
+        for (field, stored_ms) in fields.into_iter().zip(stored) {
+            let source_ms = self.ledger.lock().deadlines.of_field(key, &field)?;
+            let current_ms = u64::try_from(stored_ms).ok().map(|ms| source_ms.unwrap_or(ms));
+            if stored_ms != NO_FIELD && condition.holds(current_ms, at_ms) {
+                selected.push(field);
+            }
+        }
+        Ok(selected)
     }
 
     /// Applies the staged writes.
@@ -157,8 +163,7 @@ impl Mirror {
             let key = key_label(write.database.into(), &write.words[1]);
             self.tally.warn(&format!("replaced the cluster's key {key}, because the source now uses its name"));
         }
-        self.ledger.lock().imported.confirm_deletions();
-        Ok(())
+        self.ledger.lock().imported.confirm_deletions()
     }
 
     fn check_holds(&self, safe_until: u64) -> Result<()> {
@@ -168,21 +173,28 @@ impl Mirror {
     }
 
     /// Holds the deadlines that have come near, if it is time to. No write may be staged.
-    pub(super) async fn review(&mut self, releases: usize) -> Result<()> {
+    pub(super) async fn review(&mut self) -> Result<()> {
         let now_ms = self.clock.now_ms();
         if now_ms < self.next_review_ms {
             return Ok(());
         }
-        let (safe_until, writes) = {
-            let deadlines = &mut self.ledger.lock().deadlines;
-            self.next_review_ms = now_ms + deadlines.review_interval_ms();
-            (deadlines.safe_until(), deadlines.review(now_ms, releases))
-        };
-        if writes.len() >= MAX_RELEASES {
-            self.next_review_ms = now_ms;
-        }
-        self.write_each(writes).await?;
+        let safe_until = self.ledger.lock().deadlines.safe_until();
+        self.next_review_ms = now_ms + self.ledger.lock().deadlines.review_interval_ms();
+        while self.move_deadlines(|deadlines| deadlines.hold_near(now_ms)).await? {}
         self.check_holds(safe_until)
+    }
+
+    /// Releases some of a snapshot's deadlines, so that the stream need not wait for all. Returns whether there were any.
+    pub(super) async fn release_far(&mut self) -> Result<bool> {
+        let now_ms = self.clock.now_ms();
+        self.move_deadlines(|deadlines| deadlines.release_far(now_ms)).await
+    }
+
+    /// Returns whether the page had any write.
+    async fn move_deadlines(&mut self, page: impl FnOnce(&mut Deadlines) -> Result<Vec<Write>>) -> Result<bool> {
+        let writes = page(&mut self.ledger.lock().deadlines)?;
+        let has_writes = !writes.is_empty();
+        self.write_each(writes).await.map(|()| has_writes)
     }
 
     /// Applies writes of the import's own, in any order between keys.
@@ -197,24 +209,24 @@ impl Mirror {
             let applied = self.lanes.apply(round).await?;
             let deadlines = &mut self.ledger.lock().deadlines;
             for (write, reply) in applied.iter().filter(|(write, _)| write.purpose == Purpose::Deadline) {
-                deadlines.observe(write, reply);
+                deadlines.observe(write, reply)?;
             }
         }
         Ok(())
     }
 
     /// Marks the imported keys of a database as stale.
-    pub(super) fn retire(&self, database: u8) {
+    pub(super) fn retire(&self, database: u8) -> Result<()> {
         let mut ledger = self.ledger.lock();
-        ledger.imported.remove_database(database);
-        ledger.deadlines.forget_database(database);
+        ledger.imported.remove_database(database)?;
+        ledger.deadlines.forget_database(database)
     }
 
     /// Not the cluster's `FLUSHDB`, which would also delete the keys of others.
     async fn flush(&mut self, database: u8) -> Result<()> {
         self.apply().await?;
-        self.retire(database);
-        if self.ledger.lock().imported.has_stale(database) {
+        self.retire(database)?;
+        if self.ledger.lock().imported.has_stale(database)? {
             self.sweep(database, false).await?;
         }
         Ok(())
@@ -243,7 +255,7 @@ impl Mirror {
             };
             let mut deletions = Vec::new();
             for key in keys {
-                match self.ledger.lock().imported.origin(&key) {
+                match self.ledger.lock().imported.origin(&key)? {
                     Origin::Source => census.imported += 1,
                     Origin::Cluster if !deletes_others => {
                         census.others += 1;
@@ -254,7 +266,7 @@ impl Mirror {
             }
             census.deleted += deletions.len() as u64;
             self.write_each(deletions).await?;
-            self.review(0).await?;
+            self.review().await?;
             if next == 0 {
                 return Ok(census);
             }
@@ -288,8 +300,7 @@ impl Mirror {
 
     /// Gives every key the source's deadline, and deletes the markers.
     pub(super) async fn close(&mut self) -> Result<()> {
-        let releases = self.ledger.lock().deadlines.release();
-        self.write_each(releases).await?;
+        while self.move_deadlines(|deadlines| deadlines.release(0)).await? {}
         self.port.request(MARKER_DATABASE, &self.lanes.cleanup()).await
     }
 }

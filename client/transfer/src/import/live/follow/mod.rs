@@ -20,6 +20,7 @@ mod position;
 mod protocol;
 mod round;
 mod scope;
+mod scratch;
 mod snapshot;
 #[cfg(test)]
 mod testing;
@@ -35,7 +36,7 @@ use thermocline_structures::keys;
 
 pub use self::monitor::{Monitor, Phase, Status};
 use self::{
-    deadlines::{Deadlines, MAX_RELEASES},
+    deadlines::Deadlines,
     error::{Error, Result},
     imported::Imported,
     lane::{Lanes, MARKER_NAME},
@@ -126,12 +127,12 @@ impl Follow {
         let servers: Arc<[Server]> = to.into();
         let port = || Port::new(Arc::clone(&servers), timeout, import.patience);
         let capacity = Capacity { lanes: import.concurrency.max(1), block_writes: import.batch_records.max(1) };
-        let deadlines = Deadlines::new(import.patience.as_millis().try_into().unwrap_or(u64::MAX));
+        let deadlines = Deadlines::new(import.patience.as_millis().try_into().unwrap_or(u64::MAX)).map_err(stopped)?;
         let mirror = Mirror {
             scope,
             port: port(),
             lanes: Lanes::new(capacity, &stem, port),
-            ledger: Arc::new(Mutex::new(Ledger { imported: Imported::default(), deadlines })),
+            ledger: Arc::new(Mutex::new(Ledger { imported: Imported::new().map_err(stopped)?, deadlines })),
             clock,
             tally: import.tally.clone(),
             staged: Round::default(),
@@ -150,7 +151,6 @@ impl Follow {
 
     /// Replicates until the interrupt, and then up to the source's offset at that time.
     pub async fn run(mut self) -> Result<Cutover, TransferError> {
-        let stopped = |cause: Error| TransferError::Follow { cause: cause.into() };
         Box::pin(self.warn_of_other_keys()).await.map_err(stopped)?;
         let offer = Box::pin(self.link.request_snapshot()).await.map_err(|error| cannot_follow(&error))?;
         let replicated = Box::pin(self.replicate(offer)).await;
@@ -194,7 +194,8 @@ impl Follow {
 
     async fn follow(&mut self, snapshot: std::fs::File, feed: &mut Feed) -> Result<Vec<String>> {
         Box::pin(self.load(snapshot, feed)).await?;
-        self.mirror.review(MAX_RELEASES).await?;
+        self.mirror.review().await?;
+        self.mirror.release_far().await?;
         self.link.monitor.update(|status| status.phase = Phase::Following);
         while !self.import.interrupt.asked() {
             self.advance(feed, u64::MAX).await?;
@@ -213,9 +214,10 @@ impl Follow {
         }
         staged?;
         feed.acknowledge();
-        Box::pin(self.mirror.review(MAX_RELEASES)).await?;
+        Box::pin(self.mirror.review()).await?;
+        let has_released = Box::pin(self.mirror.release_far()).await?;
         let has_advanced = feed.decoder.offset() > start;
-        if !has_advanced {
+        if !has_advanced && !has_released {
             feed.wait(IDLE_WAIT).await?;
         }
         Ok(has_advanced)
@@ -240,6 +242,10 @@ impl Follow {
         }
         Ok(())
     }
+}
+
+fn stopped(cause: Error) -> TransferError {
+    TransferError::Follow { cause: cause.into() }
 }
 
 fn cannot_follow(cause: &dyn std::error::Error) -> TransferError {

@@ -1,6 +1,6 @@
 //! Replaces the imported keys with those of a snapshot.
 
-use std::{fs::File, sync::Arc, time::Duration};
+use std::{fs::File, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -46,12 +46,13 @@ impl Replica for Recorder {
         Deadlines::hold_until(self.clock.now_ms())
     }
 
-    fn record(&mut self, Loaded { database, name, deadlines, earliest_ms }: Loaded) {
+    fn record(&mut self, Loaded { database, name, deadlines, earliest_ms }: Loaded) -> io::Result<()> {
         let (mut ledger, key) = (self.ledger.lock(), Key { database, name });
-        ledger.imported.add(&key);
+        ledger.imported.add(&key).map_err(io::Error::other)?;
         for (field, at_ms) in deadlines {
-            ledger.deadlines.insert(&key, field.as_ref(), at_ms, at_ms.max(earliest_ms));
+            ledger.deadlines.insert(&key, field.as_ref(), at_ms, at_ms.max(earliest_ms)).map_err(io::Error::other)?;
         }
+        Ok(())
     }
 
     fn add_library(&mut self, source: Bytes) {
@@ -65,12 +66,12 @@ impl Follow {
         self.link.monitor.update(|status| status.phase = Phase::Loading);
         self.mirror.staged = Round::default();
         let databases = self.mirror.scope.databases();
-        databases.iter().for_each(|(_, database)| self.mirror.retire(*database));
+        databases.iter().try_for_each(|(_, database)| self.mirror.retire(*database))?;
         let libraries = self.write_snapshot(snapshot, feed).await?;
 
         let mut deleted = 0;
         for (_, database) in databases {
-            if self.deletes_extra || self.mirror.ledger.lock().imported.has_stale(database) {
+            if self.deletes_extra || self.mirror.ledger.lock().imported.has_stale(database)? {
                 deleted += Box::pin(self.mirror.sweep(database, self.deletes_extra)).await?.deleted;
             }
         }
@@ -106,7 +107,7 @@ impl Follow {
                 feed.decoder.select(database);
                 return Ok(libraries);
             }
-            if let Err(error) = self.mirror.review(0).await.and_then(|()| feed.check_current()) {
+            if let Err(error) = self.mirror.review().await.and_then(|()| feed.check_current()) {
                 // Its writes in flight must not land among those of the next snapshot. Its result no longer matters.
                 stop.send_replace(true);
                 drop(load.await?);
