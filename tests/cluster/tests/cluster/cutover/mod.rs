@@ -115,6 +115,42 @@ fn keys_outlive_their_deadlines_until_the_stream_has_passed_them() -> Result<()>
 
 #[suite::slow]
 #[test]
+fn fields_that_have_expired_and_are_not_reclaimed_do_not_return() -> Result<()> {
+    let ((valkey, mut source, url), cluster) = (source()?, sharded_cluster()?);
+    run(&mut source, &["DEBUG SET-ACTIVE-EXPIRE 0", "SELECT 1"])?;
+    let mut follower = Follower::start(&cluster, &url, &[])?;
+    follower.catch_up(&mut source)?;
+    for key in ["h", "persisted", "extended"] {
+        run(
+            &mut source,
+            &[&format!("HSETEX {key} EX 900 FIELDS 1 f1 5"), &format!("HSETEX {key} PX 50 FIELDS 1 f0 5")],
+        )?;
+    }
+    until("f0 has expired", || source.call("HEXISTS extended f0").is_ok_and(|reply| reply.text == b"0"));
+    for lines in [
+        "COPY h set|HSETEX set KEEPTTL FIELDS 1 f0 0",
+        "COPY h sum|HPERSIST sum FIELDS 1 f1|HINCRBY sum f0 1|RENAME sum renamed",
+        "COPY h emptied|HDEL emptied f1",
+        "COPY h string|HDEL string f1|SETNX string 1",
+        "HPERSIST persisted FIELDS 2 f0 f1",
+        "HEXPIRE extended 2000 GT FIELDS 2 f0 f1|COPY extended copy DB 2",
+    ] {
+        run(&mut source, &lines.split('|').collect::<Vec<_>>())?;
+    }
+    follower.cut_over(0, &[EQUAL])?;
+    assert_equal(valkey.address, cluster.redis("main-1")?)?;
+    assert_eq!(statistic(&mut source, "sync_full")?, 1);
+
+    let mut follower = Follower::start(&cluster, &url, &[])?;
+    follower.catch_up(&mut source)?;
+    run(&mut source, &["COPY h list", "HDEL list f1", "RPUSH list 1"])?;
+    follower.cut_over(0, &[EQUAL, "loading a new snapshot"])?;
+    assert_equal(valkey.address, cluster.redis("main-1")?)?;
+    cluster.finish()
+}
+
+#[suite::slow]
+#[test]
 fn flushes_and_new_snapshots_delete_only_imported_keys() -> Result<()> {
     let ((_valkey, mut source, url), cluster) = (source()?, sharded_cluster()?);
     let mut ours = Connection::open(cluster.redis("main-1")?)?;

@@ -20,10 +20,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 impl Follow {
     /// Returns the differences between the cluster and the source.
     pub(super) async fn cut_over(&mut self, feed: &mut Feed) -> Result<Vec<String>> {
-        let (position, quiet_until) = (self.position(feed).await?, Instant::now() + QUIET_TIME);
-        self.apply_until(feed, position.offset).await?;
+        let (first, quiet_until) = (self.position(feed).await?, Instant::now() + QUIET_TIME);
+        self.apply_until(feed, first.offset).await?;
         self.link.monitor.update(|status| status.phase = Phase::Comparing);
-        let (mut differences, updates) = (self.compare(&position).await?, self.updates);
+        let (mut differences, updates) = (Vec::from_iter(Box::pin(self.reread()).await?), self.updates);
+        // Keys may have expired before they were reread.
+        let position = self.position(feed).await?;
+        self.apply_until(feed, position.offset).await?;
+        differences.extend(self.compare(&position).await?);
 
         sleep_until(quiet_until).await;
         let last = self.position(feed).await?;
@@ -75,7 +79,7 @@ impl Follow {
         }
         for (from, to) in scope.databases() {
             let expected = position.keys.get(&from).copied().unwrap_or(0);
-            if scope.prefix.is_empty() && self.mirror.port.request::<u64>(to, &["DBSIZE".into()]).await? == expected {
+            if scope.prefix.is_empty() && self.mirror.count(to).await? == expected {
                 continue;
             }
             let census = Box::pin(self.mirror.sweep(to, false)).await?;

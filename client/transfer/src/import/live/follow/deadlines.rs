@@ -5,6 +5,9 @@
 //!
 //! The table sees every command that sets a deadline, but not all that remove one. Its writes therefore use `XX`, which leaves a
 //! key without a TTL alone.
+//!
+//! Some commands skip the fields that have expired and are not reclaimed, and the stream does not say which those were. Such a field is
+//! *in doubt* until the source deletes it, or the cutover [rereads](super::reread) its key.
 
 use bytes::Bytes;
 use redis::Value;
@@ -18,7 +21,7 @@ use super::{
 
 /// How long a hold lasts before its renewal, and so after an import that was killed.
 const HOLD_MS: u64 = 3_600_000;
-/// The nodes' clocks may be ahead by this much.
+/// A server's clock may be ahead by this much.
 const SKEW_MS: u64 = 1000;
 const MIN_MARGIN_MS: u64 = 4 * SKEW_MS;
 /// One call moves no more deadlines.
@@ -28,7 +31,15 @@ const PAGE_ROWS: u32 = 4096;
 const SCHEMA: &str = "
     CREATE TABLE deadlines (db, name, is_key, field, source_ms, stored_ms, PRIMARY KEY (db, name, is_key, field)) WITHOUT ROWID;
     CREATE INDEX due ON deadlines (stored_ms);
-    CREATE INDEX held ON deadlines (source_ms) WHERE stored_ms != source_ms";
+    CREATE INDEX held ON deadlines (source_ms) WHERE stored_ms != source_ms;
+    CREATE TABLE doubts (db, name, is_key, field, PRIMARY KEY (db, name, is_key, field)) WITHOUT ROWID";
+
+/// The part of a key that a command may have left different in the source.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Doubt {
+    ExpiredFields,
+    ExpiredAmong(Vec<Bytes>),
+}
 
 pub(super) struct Deadlines {
     table: Scratch,
@@ -82,23 +93,57 @@ impl Deadlines {
     pub(super) fn inherit(&mut self, from: &Key, to: &Key) -> Result<()> {
         self.forget_key(to)?;
         let keys = (to.database, &to.name[..], from.database, &from.name[..]);
+        self.table
+            .change("INSERT INTO doubts SELECT ?, ?, is_key, field FROM doubts WHERE db = ? AND name = ?", keys)?;
         let sql = "INSERT INTO deadlines SELECT ?, ?, is_key, field, source_ms, stored_ms FROM deadlines WHERE db = ? AND name = ?";
         self.table.change(sql, keys).map(drop)
     }
 
     pub(super) fn forget_key(&mut self, key: &Key) -> Result<()> {
+        self.table.change("DELETE FROM doubts WHERE db = ? AND name = ?", (key.database, &key.name[..]))?;
         self.table.change("DELETE FROM deadlines WHERE db = ? AND name = ?", (key.database, &key.name[..])).map(drop)
     }
 
     pub(super) fn forget_database(&mut self, database: u8) -> Result<()> {
         self.table.change("DELETE FROM deadlines WHERE db = ?", [database])?;
+        self.table.change("DELETE FROM doubts WHERE db = ?", [database])?;
         self.find_earliest()
     }
 
+    pub(super) fn forget_field(&mut self, key: &Key, field: &Bytes) -> Result<()> {
+        let sql = "DELETE FROM doubts WHERE (db, name, is_key, field) = (?, ?, ?, ?)";
+        self.table.change(sql, primary_key(key, Some(field)))?;
+        self.forget(key, Some(field))
+    }
+
     /// Forgets one deadline: that of the field, or else the key's own.
-    pub(super) fn forget(&mut self, key: &Key, field: Option<&Bytes>) -> Result<()> {
+    fn forget(&mut self, key: &Key, field: Option<&Bytes>) -> Result<()> {
         let sql = "DELETE FROM deadlines WHERE (db, name, is_key, field) = (?, ?, ?, ?)";
         self.table.change(sql, primary_key(key, field)).map(drop)
+    }
+
+    /// The command ran no later than `source_now_ms`, by the source's clock.
+    pub(super) fn doubt(&mut self, key: &Key, doubt: Doubt, source_now_ms: u64) -> Result<()> {
+        const INSERT: &str = "REPLACE INTO doubts VALUES (?, ?, ?, ?)";
+        let latest_ms = source_now_ms + SKEW_MS;
+        match doubt {
+            Doubt::ExpiredFields => {
+                let sql = "REPLACE INTO doubts SELECT db, name, is_key, field FROM deadlines
+                    WHERE db = ? AND name = ? AND NOT is_key AND source_ms <= ?";
+                self.table.change(sql, (key.database, &key.name[..], signed(latest_ms))).map(drop)
+            }
+            Doubt::ExpiredAmong(fields) => fields.iter().try_for_each(|field| {
+                if self.of_field(key, field)?.is_some_and(|at_ms| at_ms <= latest_ms) {
+                    self.table.change(INSERT, primary_key(key, Some(field)))?;
+                }
+                Ok(())
+            }),
+        }
+    }
+
+    /// Any key of which a part is in doubt.
+    pub(super) fn doubted_key(&self) -> Result<Option<Key>> {
+        Ok(self.table.rows("SELECT db, name FROM doubts LIMIT 1", (), key_of)?.pop())
     }
 
     /// Holds a page of the deadlines that have come near.

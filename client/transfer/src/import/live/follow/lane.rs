@@ -43,9 +43,9 @@ impl Lanes {
         Ok(results.into_iter().collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
     }
 
-    /// The command that deletes the markers.
-    pub(super) fn cleanup(&self) -> Vec<Bytes> {
-        ["DEL".into()].into_iter().chain(self.lanes.iter().map(|lane| lane.marker.clone())).collect()
+    /// A command on all markers.
+    pub(super) fn on_markers(&self, command: &'static str) -> Vec<Bytes> {
+        [command.into()].into_iter().chain(self.lanes.iter().map(|lane| lane.marker.clone())).collect()
     }
 }
 

@@ -23,7 +23,7 @@ const SCAN_COUNT: &str = "1000";
 /// The reply of `HPEXPIRETIME` for a missing field.
 const NO_FIELD: i64 = -2;
 
-/// The cluster's time, by which its keys expire.
+/// A server's time, by which its keys expire.
 #[derive(Clone, Copy)]
 pub(super) struct Clock {
     pub local: fn() -> u64,
@@ -57,11 +57,14 @@ pub(super) struct Mirror {
     pub lanes: Lanes,
     pub ledger: Arc<Mutex<Ledger>>,
     pub clock: Clock,
+    pub source_clock: Clock,
     pub tally: Tally,
     pub staged: Round,
     /// The names of the imported function libraries.
     pub libraries: BTreeSet<Bytes>,
     pub next_review_ms: u64,
+    /// Whether any key has been in doubt since the last snapshot.
+    pub has_doubted: bool,
 }
 
 impl Mirror {
@@ -72,7 +75,7 @@ impl Mirror {
                 Step::Run(write) => self.stage_write(write)?,
                 Step::Delete(key) => self.stage_deletion(&key)?,
                 Step::DeleteFields(key, fields) => {
-                    fields.iter().try_for_each(|field| self.ledger.lock().deadlines.forget(&key, Some(field)))?;
+                    fields.iter().try_for_each(|field| self.ledger.lock().deadlines.forget_field(&key, field))?;
                     self.staged.push(Write::on(&key, "HDEL", fields));
                 }
                 Step::Expire(key, at_ms) => {
@@ -86,6 +89,11 @@ impl Mirror {
                     self.stage_field_deadline(&key, &fields, at_ms)?;
                 }
                 Step::Inherit { from, to } => self.ledger.lock().deadlines.inherit(&from, &to)?,
+                Step::Doubt(key, doubt) => {
+                    let deadlines = &mut self.ledger.lock().deadlines;
+                    deadlines.doubt(&key, doubt, self.source_clock.now_ms())?;
+                    self.has_doubted |= deadlines.doubted_key()?.is_some();
+                }
                 Step::Flush(database) => Box::pin(self.flush(database)).await?,
                 Step::LoadLibrary(source) => Box::pin(self.load_library(source)).await?,
                 Step::DeleteLibrary(name) => Box::pin(self.delete_library(name)).await?,
@@ -156,6 +164,10 @@ impl Mirror {
             // A key that has expired early can also make a command fail.
             let safe_until = self.ledger.lock().deadlines.safe_until();
             self.check_holds(safe_until)?;
+        }
+        if let (Err(error @ Error::Command { .. }), true) = (&applied, self.has_doubted) {
+            self.tally.warn(&error.to_string());
+            return Err(Error::Resync("an earlier write may have had another result in the source"));
         }
         for (write, _) in
             applied?.iter().filter(|(write, reply)| write.purpose == Purpose::Replace && *reply == Value::Int(1))
@@ -232,6 +244,12 @@ impl Mirror {
         Ok(())
     }
 
+    /// The number of keys in a database, without this import's markers.
+    pub(super) async fn count(&mut self, database: u8) -> Result<u64> {
+        let keys: u64 = self.port.request(database, &["DBSIZE".into()]).await?;
+        Ok(keys.saturating_sub(self.port.request(database, &self.lanes.on_markers("EXISTS")).await?))
+    }
+
     /// One page of the keys in a database that belong to the scope, and the next cursor.
     pub(super) async fn scan(&mut self, database: u8, cursor: u64) -> Result<(u64, Vec<Key>)> {
         let words =
@@ -301,6 +319,6 @@ impl Mirror {
     /// Gives every key the source's deadline, and deletes the markers.
     pub(super) async fn close(&mut self) -> Result<()> {
         while self.move_deadlines(|deadlines| deadlines.release(0)).await? {}
-        self.port.request(MARKER_DATABASE, &self.lanes.cleanup()).await
+        self.port.request(MARKER_DATABASE, &self.lanes.on_markers("DEL")).await
     }
 }

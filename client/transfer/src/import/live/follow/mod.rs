@@ -18,6 +18,7 @@ mod monitor;
 mod port;
 mod position;
 mod protocol;
+mod reread;
 mod round;
 mod scope;
 mod scratch;
@@ -106,6 +107,7 @@ impl Follow {
         let scope =
             Scope { prefix: import.prefix.clone(), selected: selection(from.database, to_database, &import.prefix)? };
         let (source, target) = (from.connect(timeout).await?, connect_to_any(&to, timeout).await?);
+        let asked_ms = (import.clock)() as i64;
         let source_info = source.info().await.map_err(|failure| cannot_follow(&failure))?;
         check_servers(&source_info, &target.info().await?)?;
         let inventory = Inventory::parse(&source_info);
@@ -124,6 +126,8 @@ impl Follow {
 
         let ((seconds, micros),): ((i64, i64),) = target.query(redis::pipe().cmd("TIME")).await?;
         let clock = Clock { local: import.clock, offset_ms: seconds * 1000 + micros / 1000 - (import.clock)() as i64 };
+        let source_ms = position::time_ms(&source_info).unwrap_or(asked_ms);
+        let source_clock = Clock { local: import.clock, offset_ms: source_ms - asked_ms };
         let servers: Arc<[Server]> = to.into();
         let port = || Port::new(Arc::clone(&servers), timeout, import.patience);
         let capacity = Capacity { lanes: import.concurrency.max(1), block_writes: import.batch_records.max(1) };
@@ -134,10 +138,12 @@ impl Follow {
             lanes: Lanes::new(capacity, &stem, port),
             ledger: Arc::new(Mutex::new(Ledger { imported: Imported::new().map_err(stopped)?, deadlines })),
             clock,
+            source_clock,
             tally: import.tally.clone(),
             staged: Round::default(),
             libraries: BTreeSet::new(),
             next_review_ms: 0,
+            has_doubted: false,
         };
         let (interrupt, tally) = (import.interrupt.clone(), import.tally.clone());
         let link = Link { source: Arc::new(from), timeout, spool_limit, interrupt, tally, monitor: Monitor::default() };

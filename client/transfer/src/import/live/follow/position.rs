@@ -27,6 +27,11 @@ impl Position {
     }
 }
 
+/// The source's Unix time.
+pub(super) fn time_ms(info: &str) -> Option<i64> {
+    Some(info.lines().find_map(|line| line.strip_prefix("server_time_usec:"))?.parse::<i64>().ok()? / 1000)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

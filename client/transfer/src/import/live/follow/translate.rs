@@ -11,6 +11,7 @@ use thermocline_structures::{
 };
 
 use super::{
+    deadlines::Doubt,
     error::{Error, Result},
     protocol::{Command, number},
     scope::Scope,
@@ -39,6 +40,7 @@ pub(super) enum Step {
         from: Key,
         to: Key,
     },
+    Doubt(Key, Doubt),
     Flush(u8),
     LoadLibrary(Bytes),
     DeleteLibrary(Bytes),
@@ -146,8 +148,9 @@ fn relocate(scope: &Scope, name: &str, database: u64, args: &[Bytes]) -> Steps {
         "move" => Write::on(&from, "MOVE", [number]),
         _ => Write::on(&from, "RENAME", [to.name.clone()]),
     };
-    let removal = (name != "copy").then(|| Step::Delete(from.clone()));
-    Ok([Step::Run(write), Step::Inherit { from, to }].into_iter().chain(removal).collect())
+    // Valkey does not copy the fields that have expired.
+    let last = if name == "copy" { Step::Doubt(to.clone(), Doubt::ExpiredFields) } else { Step::Delete(from.clone()) };
+    Ok(vec![Step::Run(write), Step::Inherit { from, to }, last])
 }
 
 /// Translates the commands that stay within one database.
@@ -176,7 +179,11 @@ impl Translator<'_> {
                 let ((options, fields), at_ms) = (split_fields(rest)?, self.deadline(unit_of(&name[1..]), time)?);
                 // The condition held for at least one field.
                 let condition = options.iter().find_map(|word| Condition::parse(word)).filter(|_| fields.len() > 1);
-                Ok(vec![Step::ExpireFields { key: self.key(key)?, fields: fields.to_vec(), at_ms, condition }])
+                let step = Step::ExpireFields { key: self.key(key)?, fields: fields.to_vec(), at_ms, condition };
+                Ok(doubt(self.key(key)?, fields).into_iter().chain([step]).collect())
+            }
+            ("hpersist", [key, _, _, fields @ ..]) => {
+                Ok(doubt(self.key(key)?, fields).into_iter().chain(self.run(name, words.to_vec())?).collect())
             }
             ("hsetex", [key, rest @ ..]) => self.set_fields(self.key(key)?, rest),
             ("hsetnx", [key, pair @ ..]) => Ok(vec![Step::Run(Write::on(&self.key(key)?, "HSET", pair.to_vec()))]),
@@ -249,7 +256,7 @@ impl Translator<'_> {
         let key = self.key(name)?;
         let mut steps = vec![Step::Delete(key.clone())];
         match expiring_hash(payload) {
-            Some(fields) => steps.extend(fields.into_iter().flat_map(|field| set_field(&key, field))),
+            Some(fields) => steps.extend(restore_fields(&key, fields)),
             None => steps.push(Step::Run(Write::on(&key, "RESTORE", ["0".into(), payload.clone()]))),
         }
         if ttl != "0" {
@@ -306,14 +313,21 @@ fn expiring_hash(payload: &[u8]) -> Option<Vec<Element>> {
     (has_deadline && matches!(value, Ok(rdb::Value::Collection { .. }))).then_some(fields)
 }
 
-fn set_field(key: &Key, field: Element) -> Vec<Step> {
-    // A slice would keep all of its payload in memory.
-    let (name, at_ms) = (Bytes::copy_from_slice(&field.name), field.expires_at_ms);
-    let mut steps = vec![Step::Run(Write::on(key, "HSET", [name.clone(), field.value]))];
-    if at_ms != 0 {
-        steps.push(Step::ExpireFields { key: key.clone(), fields: vec![name], at_ms, condition: None });
-    }
-    steps
+fn restore_fields(key: &Key, fields: Vec<Element>) -> Vec<Step> {
+    let pairs: Vec<_> = fields.iter().flat_map(|field| [field.name.clone(), field.value.clone()]).collect();
+    let writes = parts(&pairs, 2).into_iter().map(|part| Step::Run(Write::on(key, "HSET", part.to_vec())));
+    let deadlines = fields.into_iter().filter(|field| field.expires_at_ms != 0).map(|field| Step::ExpireFields {
+        key: key.clone(),
+        fields: vec![field.name],
+        at_ms: field.expires_at_ms,
+        condition: None,
+    });
+    writes.chain(deadlines).collect()
+}
+
+/// A command that has changed the deadline of one field also names those that it has skipped.
+fn doubt(key: Key, fields: &[Bytes]) -> Option<Step> {
+    (fields.len() > 1).then(|| Step::Doubt(key, Doubt::ExpiredAmong(fields.to_vec())))
 }
 
 fn is(word: &[u8], name: &str) -> bool {

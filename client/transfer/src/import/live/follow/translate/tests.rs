@@ -19,6 +19,7 @@ fn describe(step: Step) -> String {
             format!("expire {} {} {at_ms} {condition:?}", key(&of), text(&fields.join(&b',')))
         }
         Step::Inherit { from, to } => format!("inherit {} {}", key(&from), key(&to)),
+        Step::Doubt(of, _) => format!("doubt {}", key(&of)),
         Step::Resync(_) => "resync".to_owned(),
         other => format!("{other:?}"),
     }
@@ -44,7 +45,7 @@ fn deadlines_become_steps_and_conditions_are_dropped() {
         ("HSETEX h FNX PXAT 9 FIELDS 2 a 1 b 2", "0/HSET p:h a 1 b 2; expire 0/p:h a,b 9 None"),
         ("HSETEX h FXX KEEPTTL FIELDS 1 a 1", "0/HSETEX p:h KEEPTTL FIELDS 1 a 1"),
         ("HPEXPIREAT h 9 GT FIELDS 1 a", "expire 0/p:h a 9 None"),
-        ("HPEXPIREAT h 9 GT FIELDS 2 a b", "expire 0/p:h a,b 9 Some(Gt)"),
+        ("HPEXPIREAT h 9 GT FIELDS 2 a b", "doubt 0/p:h; expire 0/p:h a,b 9 Some(Gt)"),
         ("HGETDEL h FIELDS 2 a b", "delete 0/p:h a,b"),
     ] {
         assert_eq!(translated(&scope(None), 0, line), expected);
@@ -60,7 +61,7 @@ fn only_keys_get_the_prefix() {
         ("SORT l BY w* GET # GET h*->f STORE get", "2/SORT p:l BY p:w* GET # GET p:h*->f STORE p:get"),
         ("RENAMENX a b", "2/RENAME p:a p:b; inherit 2/p:a 2/p:b; delete 2/p:a"),
         ("RENAME a a", ""),
-        ("COPY a b DB 3", "2/COPY p:a p:b DB 3 REPLACE; inherit 2/p:a 3/p:b"),
+        ("COPY a b DB 3", "2/COPY p:a p:b DB 3 REPLACE; inherit 2/p:a 3/p:b; doubt 3/p:b"),
         ("XADD s MINID = 5-0 LIMIT 10 6-0 limit 1", "2/XADD p:s MINID = 5-0 6-0 limit 1"),
         ("XTRIM s MAXLEN = 0 LIMIT 1000", "2/XTRIM p:s MAXLEN = 0"),
         ("REPLCONF GETACK *", ""),
