@@ -149,6 +149,51 @@ fn fields_that_have_expired_and_are_not_reclaimed_do_not_return() -> Result<()> 
     cluster.finish()
 }
 
+#[suite::long]
+#[test]
+fn the_commands_of_redis_8_have_the_same_effects() -> Result<()> {
+    let (redis, cluster) = (Valkey::start_redis()?, sharded_cluster()?);
+    let mut source = Connection::open(redis.address)?;
+    run(&mut source, &["MSET a:1 abc m:1 xy z:1 12345", "SADD a:2 x y", "ZADD z:2 5 y 6 z"])?;
+    let mut follower = Follower::start(&cluster, &format!("redis://{}", redis.address), &[])?;
+    follower.catch_up(&mut source)?;
+    let on_streams = [
+        "XDELEX @ IDS 4 1 2 3 11 %",
+        "XACKDEL @ g % IDS 4 1 2 3 11",
+        "XTRIM @ MAXLEN 1 %",
+        "XTRIM @ % MINID 10",
+        "XTRIM @ MINID ~ 10 %",
+        "XADD @ % MAXLEN 10 * f v",
+        // The cluster keeps released entries for a consumer with the empty name.
+        "XGROUP CREATECONSUMER @ g |XNACK @ g FAIL IDS 2 2 3|XNACK @ g FATAL IDS 1 1 FORCE|XAUTOCLAIM @ g bob 900000 0",
+    ];
+    for (index, line) in on_streams.into_iter().enumerate() {
+        for policy in ["KEEPREF", "DELREF", "ACKED"] {
+            let entries: String = (1..13).map(|id| format!("XADD @ {id} f v|")).collect();
+            let groups =
+                "XGROUP CREATE @ g 0|XREADGROUP GROUP g ada COUNT 10 STREAMS @ >|XACK @ g 1 4 9|XGROUP CREATE @ h 9";
+            let lines = format!("{entries}{groups}|XCLAIM @ h ada 0 3 FORCE|{line}|XGROUP SETID @ g $");
+            let lines = lines.replace('@', &format!("{policy}{index}")).replace('%', policy);
+            run(&mut source, &lines.split('|').collect::<Vec<_>>())?;
+        }
+    }
+    for operator in ["DIFF", "DIFF1", "ANDOR", "ONE"] {
+        run(&mut source, &[&format!("BITOP {operator} {operator} a:1 m:1 z:1")])?;
+    }
+    run(
+        &mut source,
+        &["ZUNIONSTORE u 2 a:2 z:2 AGGREGATE COUNT", "ZINTERSTORE z:2 2 a:2 z:2 WEIGHTS 2 0.1 AGGREGATE COUNT"],
+    )?;
+    run(
+        &mut source,
+        &["DELEX a:1", "INCREX n EX 900", "HSETEX h FIELDS 2 f0 1 f1 1 EX 900", "HEXPIRE h 999 FIELDS 1 f0 GT"],
+    )?;
+    let output = follower.cut_over(0, &[EQUAL])?;
+    assert_equal(redis.address, cluster.redis("main-1")?)?;
+    assert_eq!(statistic(&mut source, "sync_full")?, 1, "{output}");
+    cluster.finish()
+}
+
 #[suite::slow]
 #[test]
 fn flushes_and_new_snapshots_delete_only_imported_keys() -> Result<()> {

@@ -62,6 +62,7 @@ const WRITES: &[&str] = &[
     "HEXPIRE @:hash:# 9000% NX FIELDS 3 f0 f1 f2",
     "HEXPIRE @:hash:# 9000% GT FIELDS 3 f1 f2 f3",
     "HEXPIRE @:hash:# 9000% LT FIELDS 3 f2 f3 f4",
+    "HEXPIRE @:hash:# 9000% XX LT FIELDS 3 f4 f5 f6",
     "HPERSIST @:hash:# FIELDS 1 f%",
     "HGETDEL @:hash:# FIELDS 1 f%",
     "COPY @:hash:# @:hash:# REPLACE",

@@ -37,6 +37,7 @@ const SCHEMA: &str = "
 /// The part of a key that a command may have left different in the source.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Doubt {
+    Value,
     ExpiredFields,
     ExpiredAmong(Vec<Bytes>),
 }
@@ -127,6 +128,7 @@ impl Deadlines {
         const INSERT: &str = "REPLACE INTO doubts VALUES (?, ?, ?, ?)";
         let latest_ms = source_now_ms + SKEW_MS;
         match doubt {
+            Doubt::Value => self.table.change(INSERT, primary_key(key, None)).map(drop),
             Doubt::ExpiredFields => {
                 let sql = "REPLACE INTO doubts SELECT db, name, is_key, field FROM deadlines
                     WHERE db = ? AND name = ? AND NOT is_key AND source_ms <= ?";

@@ -67,7 +67,7 @@ impl Lane {
                 if let Value::ServerError(error) = &reply
                     && (write.purpose, error.code()) != (Purpose::Deadline, "WRONGTYPE")
                 {
-                    return Err(Error::command(&write.words, reply_text(error)));
+                    return Err(Error::command(&write.label(), reply_text(error)));
                 }
                 applied.push((write, reply));
             }
@@ -98,7 +98,7 @@ impl Lane {
                 Err(Setback::Refused(reason)) => {
                     return block
                         .get(replies.len())
-                        .map_or(Ok(replies), |write| Err(Error::command(&write.words, reason)));
+                        .map_or(Ok(replies), |write| Err(Error::command(&write.label(), reason)));
                 }
             }
         }

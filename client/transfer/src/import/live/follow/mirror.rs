@@ -63,8 +63,9 @@ pub(super) struct Mirror {
     /// The names of the imported function libraries.
     pub libraries: BTreeSet<Bytes>,
     pub next_review_ms: u64,
-    /// Whether any key has been in doubt since the last snapshot.
-    pub has_doubted: bool,
+    /// Since the last snapshot, a key has been in doubt, or a script that may exceed a limit has emulated a command.
+    pub resyncs_on_failure: bool,
+    pub has_dropped_ids: bool,
 }
 
 impl Mirror {
@@ -92,7 +93,12 @@ impl Mirror {
                 Step::Doubt(key, doubt) => {
                     let deadlines = &mut self.ledger.lock().deadlines;
                     deadlines.doubt(&key, doubt, self.source_clock.now_ms())?;
-                    self.has_doubted |= deadlines.doubted_key()?.is_some();
+                    self.resyncs_on_failure |= deadlines.doubted_key()?.is_some();
+                }
+                Step::DropIdempotencyId => {
+                    if !std::mem::replace(&mut self.has_dropped_ids, true) {
+                        self.tally.alter("streams lose the idempotency ids of XADD IDMP");
+                    }
                 }
                 Step::Flush(database) => Box::pin(self.flush(database)).await?,
                 Step::LoadLibrary(source) => Box::pin(self.load_library(source)).await?,
@@ -107,6 +113,7 @@ impl Mirror {
 
     /// A key that is new to the source must be new to the cluster too, or the command would have another result there.
     fn stage_write(&mut self, write: Write) -> Result<()> {
+        self.resyncs_on_failure |= write.is_script();
         for key in write.keys() {
             if self.ledger.lock().imported.add(&key)? {
                 self.staged.push(Write::on(&key, "DEL", []).purpose(Purpose::Replace));
@@ -165,9 +172,9 @@ impl Mirror {
             let safe_until = self.ledger.lock().deadlines.safe_until();
             self.check_holds(safe_until)?;
         }
-        if let (Err(error @ Error::Command { .. }), true) = (&applied, self.has_doubted) {
+        if let (Err(error @ Error::Command { .. }), true) = (&applied, self.resyncs_on_failure) {
             self.tally.warn(&error.to_string());
-            return Err(Error::Resync("an earlier write may have had another result in the source"));
+            return Err(Error::Resync("the stream alone cannot reproduce a write"));
         }
         for (write, _) in
             applied?.iter().filter(|(write, reply)| write.purpose == Purpose::Replace && *reply == Value::Int(1))

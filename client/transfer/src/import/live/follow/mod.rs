@@ -143,7 +143,8 @@ impl Follow {
             staged: Round::default(),
             libraries: BTreeSet::new(),
             next_review_ms: 0,
-            has_doubted: false,
+            resyncs_on_failure: false,
+            has_dropped_ids: false,
         };
         let (interrupt, tally) = (import.interrupt.clone(), import.tally.clone());
         let link = Link { source: Arc::new(from), timeout, spool_limit, interrupt, tally, monitor: Monitor::default() };

@@ -64,7 +64,7 @@ impl Follow {
     /// Readers see old and new values meanwhile, but no key that is in both is ever missing.
     pub(super) async fn load(&mut self, snapshot: File, feed: &mut Feed) -> Result<()> {
         self.link.monitor.update(|status| status.phase = Phase::Loading);
-        (self.mirror.staged, self.mirror.has_doubted) = (Round::default(), false);
+        (self.mirror.staged, self.mirror.resyncs_on_failure) = (Round::default(), false);
         let databases = self.mirror.scope.databases();
         databases.iter().try_for_each(|(_, database)| self.mirror.retire(*database))?;
         let libraries = self.write_snapshot(snapshot, feed).await?;

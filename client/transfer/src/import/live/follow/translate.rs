@@ -3,6 +3,8 @@
 //! A primary propagates only commands that have changed something, so their conditions held and are dropped. Each deadline becomes a
 //! step of its own, because the cluster may have to [hold](super::deadlines) it.
 
+mod emulate;
+
 use bytes::Bytes;
 use thermocline_structures::{
     lookup,
@@ -41,6 +43,7 @@ pub(super) enum Step {
         to: Key,
     },
     Doubt(Key, Doubt),
+    DropIdempotencyId,
     Flush(u8),
     LoadLibrary(Bytes),
     DeleteLibrary(Bytes),
@@ -56,6 +59,7 @@ pub(super) enum Condition {
     Xx,
     Gt,
     Lt,
+    XxLt,
 }
 
 impl Condition {
@@ -64,11 +68,20 @@ impl Condition {
         all.into_iter().find(|(name, _)| is(word, name)).map(|(_, condition)| condition)
     }
 
+    /// Valkey lets `XX` accompany a comparison.
+    const fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Xx, Self::Lt) | (Self::Lt, Self::Xx) => Self::XxLt,
+            (Self::Xx, stricter) | (stricter, _) => stricter,
+        }
+    }
+
     pub(super) fn holds(self, current_ms: Option<u64>, new_ms: u64) -> bool {
         match self {
             Self::Nx => current_ms.is_none(),
             Self::Xx => current_ms.is_some(),
             Self::Gt => current_ms.is_some_and(|current_ms| new_ms > current_ms),
+            Self::XxLt => current_ms.is_some_and(|current_ms| new_ms < current_ms),
             Self::Lt => current_ms.is_none_or(|current_ms| new_ms < current_ms),
         }
     }
@@ -93,6 +106,7 @@ pub(super) fn translate(scope: &Scope, command: &Command, now_ms: u64) -> Result
         ("ping" | "replconf" | "publish" | "spublish" | "script" | "pfcount" | "pfdebug", _) => Ok(Vec::new()),
         ("eval" | "evalsha", _) => Err("the source replicates scripts instead of their effects; use Redis 5 or later"),
         ("flushall", _) => Ok(scope.databases().into_iter().map(|(_, database)| Step::Flush(database)).collect()),
+        ("trimslots", _) => Ok(vec![Step::Resync("the source has dropped hash slots")]),
         ("swapdb", _) => swap(scope, args),
         ("function", _) if scope.selected.is_some() => Ok(Vec::new()),
         ("function", _) => function(args),
@@ -165,6 +179,7 @@ impl Translator<'_> {
         match (name, &words[1..]) {
             ("flushdb", _) => Ok(vec![Step::Flush(self.database)]),
             ("del" | "unlink", keys) => keys.iter().map(|key| self.key(key).map(Step::Delete)).collect(),
+            ("delex", [key, ..]) => Ok(vec![Step::Delete(self.key(key)?)]),
             ("set", [key, value, options @ ..]) => self.set(key, value, self.expiry(options)?),
             ("setex", [key, ttl, value]) => self.set(key, value, Expiry::At(self.deadline("ex", ttl)?)),
             ("psetex", [key, ttl, value]) => self.set(key, value, Expiry::At(self.deadline("px", ttl)?)),
@@ -176,9 +191,11 @@ impl Translator<'_> {
                 self.restore(key, ttl, payload, options)
             }
             ("hexpire" | "hexpireat" | "hpexpire" | "hpexpireat", [key, time, rest @ ..]) => {
-                let ((options, fields), at_ms) = (split_fields(rest)?, self.deadline(unit_of(&name[1..]), time)?);
+                let ((options, fields), at_ms) =
+                    (split_list(rest, "fields", 1)?, self.deadline(unit_of(&name[1..]), time)?);
                 // The condition held for at least one field.
-                let condition = options.iter().find_map(|word| Condition::parse(word)).filter(|_| fields.len() > 1);
+                let condition = options.iter().filter_map(|word| Condition::parse(word)).reduce(Condition::and);
+                let condition = condition.filter(|_| fields.len() > 1);
                 let step = Step::ExpireFields { key: self.key(key)?, fields: fields.to_vec(), at_ms, condition };
                 Ok(doubt(self.key(key)?, fields).into_iter().chain([step]).collect())
             }
@@ -188,8 +205,16 @@ impl Translator<'_> {
             ("hsetex", [key, rest @ ..]) => self.set_fields(self.key(key)?, rest),
             ("hsetnx", [key, pair @ ..]) => Ok(vec![Step::Run(Write::on(&self.key(key)?, "HSET", pair.to_vec()))]),
             ("hdel", [key, fields @ ..]) => self.delete_fields(key, fields),
-            ("hgetdel", [key, rest @ ..]) => self.delete_fields(key, split_fields(rest)?.1),
-            ("xadd" | "xtrim", _) => self.run(name, without_limit(words)),
+            ("hgetdel", [key, rest @ ..]) => self.delete_fields(key, split_list(rest, "fields", 1)?.1),
+            ("xadd" | "xtrim", [key, rest @ ..]) => self.add_and_trim(&words[0], key, rest),
+            ("xdelex", [key, rest @ ..]) => self.delete_entries(&words[0], key, None, rest),
+            ("xackdel", [key, group, rest @ ..]) => self.delete_entries(&words[0], key, Some(group), rest),
+            ("xnack", [key, group, mode, rest @ ..]) => self.release_entries(key, group, mode, rest),
+            ("xcfgset" | "xidmprecord", _) => Ok(vec![Step::DropIdempotencyId]),
+            ("bitop", [operator, keys @ ..]) if emulate::BIT_OPERATORS.iter().any(|name| is(operator, name)) => {
+                self.combine_bits(operator, keys)
+            }
+            ("zunionstore" | "zinterstore", [_, _, ..]) => self.combine_sorted_sets(name, words),
             ("sort", _) => self.run(name, self.with_prefixed_patterns(words)?),
             _ => self.run(name, words.to_vec()),
         }
@@ -267,10 +292,10 @@ impl Translator<'_> {
     }
 
     fn set_fields(&self, key: Key, rest: &[Bytes]) -> Steps {
-        let (options, pairs) = split_fields(rest)?;
-        let expiry = self.expiry(options)?;
+        let (options, pairs) = split_list(rest, "fields", 2)?;
+        let expiry = self.expiry(&options)?;
         if matches!(expiry, Expiry::Keep) {
-            let list = rest[options.len()..].iter().cloned();
+            let list = ["FIELDS".into(), decimal(pairs.len() / 2)].into_iter().chain(pairs.iter().cloned());
             return Ok(vec![Step::Run(Write::on(&key, "HSETEX", ["KEEPTTL".into()].into_iter().chain(list)))]);
         }
         let mut steps = vec![Step::Run(Write::on(&key, "HSET", pairs.to_vec()))];
@@ -344,27 +369,12 @@ fn unit_of(command: &str) -> &'static str {
     }
 }
 
-/// The options before `FIELDS count`, and the words after it.
-fn split_fields(words: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), &'static str> {
-    let at = words.iter().position(|word| is(word, "fields")).ok_or(MALFORMED)?;
-    Ok((&words[..at], words.get(at + 2..).ok_or(MALFORMED)?))
-}
-
-/// A primary propagates an approximate trim as an exact one, but keeps its `LIMIT`, which clients may not combine with that.
-fn without_limit(words: &[Bytes]) -> Vec<Bytes> {
-    let (mut words, mut at) = (words.to_vec(), 2);
-    while let Some([option, argument]) = words.get(at..at + 2) {
-        if is(option, "limit") {
-            words.drain(at..at + 2);
-        } else if is(option, "maxlen") || is(option, "minid") {
-            at += if argument == "=" || argument == "~" { 3 } else { 2 };
-        } else if is(option, "nomkstream") {
-            at += 1;
-        } else {
-            break;
-        }
-    }
-    words
+/// The options around `keyword count element...`, and the elements, of which each has `width` words.
+fn split_list<'a>(words: &'a [Bytes], keyword: &str, width: usize) -> Result<(Vec<Bytes>, &'a [Bytes]), &'static str> {
+    let at = words.iter().position(|word| is(word, keyword)).ok_or(MALFORMED)?;
+    let count = words.get(at + 1).and_then(|count| number::<u32>(count)).ok_or(MALFORMED)?;
+    let (elements, after) = words[at + 2..].split_at_checked(width * count as usize).ok_or(MALFORMED)?;
+    Ok(([&words[..at], after].concat(), elements))
 }
 
 /// Divides a command that treats its elements one by one, since the source accepts larger commands than the cluster.

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use thermocline_structures::lookup;
 
+use super::protocol::number;
+
 /// What the cluster counts for each argument besides its bytes.
 const WORD_OVERHEAD_BYTES: usize = 64;
 
@@ -53,9 +55,19 @@ impl Write {
         }
     }
 
-    /// Whether it reads further keys, as `SORT` with patterns does.
+    pub(super) fn is_script(&self) -> bool {
+        self.words[0] == "EVAL"
+    }
+
+    /// Whether it reads further keys, as `SORT` with patterns does. The import's scripts declare all of theirs.
     pub(super) fn is_dynamic(&self) -> bool {
-        lookup(&self.words[0]).is_some_and(|command| command.is_dynamic(&self.words))
+        !self.is_script() && lookup(&self.words[0]).is_some_and(|command| command.is_dynamic(&self.words))
+    }
+
+    /// Its words for an error message. A script's first argument names the command that it emulates.
+    pub(super) fn label(&self) -> Vec<Bytes> {
+        let positions = if self.is_script() { [3 + number(&self.words[2]).unwrap_or(0_usize), 3] } else { [0, 1] };
+        positions.iter().filter_map(|at| self.words.get(*at).cloned()).collect()
     }
 }
 

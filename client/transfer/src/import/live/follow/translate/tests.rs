@@ -11,6 +11,7 @@ fn describe(step: Step) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let key = |key: &Key| format!("{}/{}", key.database, text(&key.name));
     match step {
+        Step::Run(write) if write.words[0] == "EVAL" => format!("script {}", text(&write.words[2..].join(&b' '))),
         Step::Run(write) => format!("{}/{}", write.database, lines(std::slice::from_ref(&write)).concat()),
         Step::Delete(of) => format!("delete {}", key(&of)),
         Step::DeleteFields(of, fields) => format!("delete {} {}", key(&of), text(&fields.join(&b','))),
@@ -46,7 +47,27 @@ fn deadlines_become_steps_and_conditions_are_dropped() {
         ("HSETEX h FXX KEEPTTL FIELDS 1 a 1", "0/HSETEX p:h KEEPTTL FIELDS 1 a 1"),
         ("HPEXPIREAT h 9 GT FIELDS 1 a", "expire 0/p:h a 9 None"),
         ("HPEXPIREAT h 9 GT FIELDS 2 a b", "doubt 0/p:h; expire 0/p:h a,b 9 Some(Gt)"),
+        ("HPEXPIREAT h 9 XX LT FIELDS 2 a b", "doubt 0/p:h; expire 0/p:h a,b 9 Some(XxLt)"),
         ("HGETDEL h FIELDS 2 a b", "delete 0/p:h a,b"),
+    ] {
+        assert_eq!(translated(&scope(None), 0, line), expected);
+    }
+}
+
+#[test]
+fn the_commands_of_redis_8_become_those_of_the_cluster() {
+    for (line, expected) in [
+        ("DELEX k", "delete 0/p:k"),
+        ("HSETEX h FIELDS 1 a 1 PXAT 9", "0/HSET p:h a 1; expire 0/p:h a 9 None"),
+        ("HPEXPIREAT h 9 FIELDS 1 a NX", "expire 0/p:h a 9 None"),
+        ("XADD s KEEPREF IDMP acked 1 MAXLEN 2 3-0 f v", "DropIdempotencyId; 0/XADD p:s MAXLEN 2 3-0 f v"),
+        ("XADD s acked maxlen = 2 3-0 f v", "0/XADD p:s 3-0 f v; script 1 p:s XTRIM ACKED MAXLEN 2"),
+        ("XTRIM s MINID = 2-0 LIMIT 9 DELREF", "script 1 p:s XTRIM DELREF MINID 2-0; doubt 0/p:s"),
+        ("XDELEX s IDS 1 2 DELREF", "script 1 p:s XDELEX DELREF  2"),
+        ("XACKDEL s ids IDS 2 1 2", "script 1 p:s XACKDEL KEEPREF ids 1 2"),
+        ("XNACK s g FAIL IDS 1 2 RETRYCOUNT 7 force", "script 1 p:s XNACK 7 g FORCE 2"),
+        ("ZINTERSTORE z 2 a b AGGREGATE COUNT WEIGHTS 2 3", "script 3 p:z p:a p:b ZINTERSTORE 2 3"),
+        ("ZINTERSTORE z 2 aggregate count", "0/ZINTERSTORE p:z 2 p:aggregate p:count"),
     ] {
         assert_eq!(translated(&scope(None), 0, line), expected);
     }
