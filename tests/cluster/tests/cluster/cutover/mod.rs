@@ -3,7 +3,7 @@
 mod follower;
 mod workload;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use serde_json::json;
@@ -56,14 +56,18 @@ fn kill(cluster: &Cluster, node: &str) -> Result<()> {
 fn a_source_under_writes_equals_the_cluster_after_leaders_and_the_link_have_failed() -> Result<()> {
     let (mebibytes, seed) = (setting("CUTOVER_MIB", 8), seed(0));
     let ((valkey, mut source, url), cluster) = (source()?, sharded_cluster_for(mebibytes)?);
+    let start = Instant::now();
+    let done = |step: &str| println!("{step} after {:.0?}", start.elapsed());
     fill(&mut source, mebibytes, seed)?;
-    run(&mut source, &["SETRANGE a:large 9000000 end"])?;
+    run(&mut source, &["SETRANGE a:large 9000000 end", "CONFIG SET repl-backlog-size 256mb"])?;
+    done("filled");
     let (writer, leader) = (Writer::random(valkey.address, seed)?, cluster.shard_of("a")?.leader);
     let mut follower = Follower::start(&cluster, &url, &[])?;
     follower.until_it_prints(" lag ")?;
     kill(&cluster, &leader)?;
 
     follower.catch_up(&mut source)?;
+    done("caught up");
     run(&mut source, &["APPEND a:large more", "SETBIT m:large 80000000 1", "CLIENT KILL TYPE replica"])?;
     // The import writes through one of them at a time.
     for node in NODES {
@@ -73,10 +77,13 @@ fn a_source_under_writes_equals_the_cluster_after_leaders_and_the_link_have_fail
     let writes = writer.stop()?;
     let output = follower.cut_over(0, &[EQUAL, "reconnecting"])?;
     assert_eq!(["sync_full", "sync_partial_ok"].map(|name| statistic(&mut source, name).unwrap()), [1, 1], "{output}");
+    done("cut over");
     let keys = assert_equal(valkey.address, cluster.redis("main-2")?)?;
+    done("compared");
     let directory = tempfile::tempdir()?;
     let export = directory.path().join("export.rdb");
     stdout_of(cluster.thermoctl(&["export"]).arg(&export))?;
+    done("exported");
     let loaded = Valkey::load(&export)?;
     assert_equal(valkey.address, loaded.address).context("the export")?;
     println!("{output}\n{keys} keys are equal after {writes} requests");

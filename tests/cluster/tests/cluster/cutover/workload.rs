@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -31,6 +32,32 @@ const GROUP_STATE: &str = "local group = redis.call('xinfo', 'groups', KEYS[1])[
     local read, trimmed = group[10], stream[12] - stream[2]
     if read and read < trimmed then group[12] = 'overtaken' end
     return group";
+
+/// Takes random bytes, the size of a value, and rows that each describe one key of every type.
+const FILL: &str = "local call = redis.call
+    local function value()
+        local at = math.random(#ARGV[1] - ARGV[2])
+        return ARGV[1]:sub(at, at + ARGV[2] - 1)
+    end
+    for row = 3, #ARGV do
+        local database, prefix, number, length = ARGV[row]:match('(.+) (.+) (.+) (.+)')
+        local function key(of) return prefix .. ':' .. of .. ':' .. number end
+        call('select', database)
+        for element = 0, length - 1 do
+            call('set', key'string' .. '-' .. element, value())
+            call('hset', key'hash', 'g' .. element, value())
+            call('rpush', key'list', value())
+            call('sadd', key'members', value())
+            call('zadd', key'zset', element + 0.25, value())
+            call('xadd', key'stream', '*', 'f', value())
+        end
+        call('xgroup', 'create', key'stream', 'g', 0)
+        call('xgroup', 'createconsumer', key'stream', 'g', 'bob')
+        call('xreadgroup', 'group', 'g', 'ada', 'count', 2, 'streams', key'stream', '>')
+        call('expire', key'string' .. '-0', 90000)
+        call('hexpire', key'hash', 90000, 'fields', 1, 'g0')
+        call('expire', key'members', 90000)
+    end";
 
 /// `@` is a prefix, `#` selects a hot key, `%` is a digit, and `|` separates commands.
 const WRITES: &[&str] = &[
@@ -103,39 +130,18 @@ pub fn load_library(source: &mut Connection) -> Result<()> {
 /// Writes about `mebibytes` of values that do not compress. A few collections of each type are large.
 pub fn fill(source: &mut Connection, mebibytes: usize, seed: u64) -> Result<()> {
     const VALUE_BYTES: usize = 500;
+    const TYPES: usize = 6;
     let (mut random, mut values, mut index) = (ChaCha8Rng::seed_from_u64(seed), 0, 0);
     load_library(source)?;
+    let noise: Vec<u8> = (0..1 << 17).flat_map(|_| random.random::<u64>().to_le_bytes()).collect();
+    let script = ["EVAL".into(), FILL.into(), "0".into(), noise.into(), VALUE_BYTES.to_string().into()];
+    let mut rows: Vec<Bytes> = Vec::new();
     while values * VALUE_BYTES < mebibytes << 20 || index < HOT_KEYS * PREFIXES.len() * DATABASES.len() {
-        let (prefix, number, length) = (PREFIXES[index % 3], index / 9, if index % 1000 == 0 { 2500 } else { 4 });
-        let mut writes = vec![command(&format!("SELECT {}", DATABASES[index / 3 % 3]))];
-        let mut add = |line: String| {
-            let value: Vec<u8> = (0..VALUE_BYTES / 4).flat_map(|_| random.random::<[u8; 4]>()).collect();
-            values += 1;
-            writes.push([command(&line), vec![value.into()]].concat());
-        };
-        for element in 0..length {
-            add(format!("SET {prefix}:string:{number}-{element}"));
-            add(format!("HSET {prefix}:hash:{number} g{element}"));
-            add(format!("RPUSH {prefix}:list:{number}"));
-            add(format!("SADD {prefix}:members:{number}"));
-            add(format!("ZADD {prefix}:zset:{number} {element}.25"));
-            add(format!("XADD {prefix}:stream:{number} * f"));
-        }
-        writes.extend(
-            [
-                format!("XGROUP CREATE {prefix}:stream:{number} g 0"),
-                format!("XGROUP CREATECONSUMER {prefix}:stream:{number} g bob"),
-                format!("XREADGROUP GROUP g ada COUNT 2 STREAMS {prefix}:stream:{number} >"),
-                format!("EXPIRE {prefix}:string:{number}-0 90000"),
-                format!("HEXPIRE {prefix}:hash:{number} 90000 FIELDS 1 g0"),
-                format!("EXPIRE {prefix}:members:{number} 90000"),
-            ]
-            .map(|line| command(&line)),
-        );
-        write(source, &writes)?;
-        index += 1;
+        let length = if index % 1000 == 0 { 2500 } else { 4 };
+        rows.push(format!("{} {} {} {length}", DATABASES[index / 3 % 3], PREFIXES[index % 3], index / 9).into());
+        (values, index) = (values + TYPES * length, index + 1);
     }
-    run(source, &["SELECT 0"])
+    rows.chunks(1000).try_for_each(|rows| write(source, &[[&script[..], rows].concat()]))
 }
 
 /// A thread that writes at a pace that an unoptimised cluster can follow.
@@ -202,9 +208,17 @@ pub fn keys(server: &mut Connection) -> Result<BTreeSet<Bytes>> {
 
 /// Compares the keys, values, deadlines and libraries of two servers, and returns the number of keys.
 pub fn assert_equal(source: SocketAddr, copy: SocketAddr) -> Result<usize> {
+    thread::scope(|scope| {
+        // Each thread gets one of `DATABASES`.
+        let threads = [0..1, 1..15, 15..16].map(|databases| scope.spawn(move || compare(source, copy, databases)));
+        threads.into_iter().map(|thread| thread.join().unwrap()).sum()
+    })
+}
+
+fn compare(source: SocketAddr, copy: SocketAddr, databases: Range<u8>) -> Result<usize> {
     let (mut pair, mut total) = (Pair { valkey: Connection::open(source)?, ours: Connection::open(copy)? }, 0);
     pair.compare(&[command("FUNCTION LIST WITHCODE")])?;
-    for database in 0..16 {
+    for database in databases {
         pair.compare(&[command(&format!("SELECT {database}"))])?;
         let (expected, actual) = (keys(&mut pair.valkey)?, keys(&mut pair.ours)?);
         let different: Vec<_> = expected.symmetric_difference(&actual).take(10).collect();
@@ -228,13 +242,13 @@ fn reads(key: &Bytes, of: &[u8]) -> Vec<Command> {
         b"list" => &["LRANGE @ 0 -1"],
         b"set" => &["SMEMBERS @"],
         b"zset" => &["ZRANGE @ 0 -1 WITHSCORES"],
-        _ => &["XRANGE @ - +", "EVAL GROUP_STATE 1 @", "XPENDING @ g"],
+        _ => &["XRANGE @ - +", "EVAL_RO GROUP_STATE 1 @", "XPENDING @ g"],
     };
-    let expand = |word: Bytes| match &word[..] {
-        b"@" => key.clone(),
-        b"GROUP_STATE" => GROUP_STATE.into(),
-        _ => word,
+    let expand = |word: &'static str| match word {
+        "@" => key.clone(),
+        "GROUP_STATE" => GROUP_STATE.into(),
+        _ => word.into(),
     };
-    let with_key = |line: &&str| command(line).into_iter().map(expand).collect();
+    let with_key = |line: &&'static str| line.split(' ').map(expand).collect();
     lines.iter().chain(&["PEXPIRETIME @"]).map(with_key).collect()
 }
