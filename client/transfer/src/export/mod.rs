@@ -21,6 +21,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use thermocline_client::{Client, DisplayKey, KeyRange, Record, ScanOptions};
 use thermocline_proto::v1::ValueType;
+#[doc(hidden)]
 pub use thermocline_structures::rdb::Version as RdbVersion;
 use thermocline_structures::{
     keys::{self, Listed},
@@ -47,6 +48,7 @@ type TextOutput = RecordWriter<BufWriter<File>>;
 
 /// The format of an export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum ExportFormat {
     /// JSON Lines or CSV.
     Text(FileFormat),
@@ -56,6 +58,7 @@ pub enum ExportFormat {
 
 /// The result of an export, besides the counts of its [`Tally`].
 #[derive(Debug, Clone, Copy)]
+#[doc(hidden)]
 pub struct Summary {
     /// The skipped keys whose loss is not a known limit of the format.
     pub unreadable: u64,
@@ -115,6 +118,7 @@ impl Source {
 
 impl Export {
     /// Whether the format holds only strings without a TTL.
+    #[doc(hidden)]
     pub fn is_csv(&self) -> bool {
         self.format == ExportFormat::Text(FileFormat::Csv)
     }
