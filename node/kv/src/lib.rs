@@ -39,6 +39,7 @@ pub mod environment;
 mod error;
 mod evaluator;
 mod in_flight;
+pub mod incomplete;
 pub mod limits;
 mod permit_queue;
 pub mod prefixes;

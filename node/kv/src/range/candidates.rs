@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::RangeReader;
 use super::counts::{LiveRecords, is_client_key};
-use crate::Result;
+use crate::{Result, incomplete};
 
 /// The keys of a page fit into one log entry.
 const PAGE: Limit = Limit { records: 1024, bytes: 8 << 20 };
@@ -24,7 +24,7 @@ struct Limit {
     bytes: u64,
 }
 
-/// A live string or collection. Stubs are left out, because deleting one frees nothing here.
+/// A live string or collection. Stubs are left out, because deleting one frees nothing here, and so are incomplete imports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     pub key: Bytes,
@@ -109,7 +109,11 @@ impl CandidatePage {
             && is_client_key(key)
         {
             // The record of a hash also expires if only its fields have TTLs.
-            let has_ttl = key_expiry(&entry_of(detailed(Bytes::new(), record.clone()))) != 0;
+            let deadline_ms = key_expiry(&entry_of(detailed(Bytes::new(), record.clone())));
+            if attributes.record_type == RecordType::Collection && incomplete::is_marked(deadline_ms, now_ms) {
+                return;
+            }
+            let has_ttl = deadline_ms != 0;
             // A copy, because the scan's key shares its allocation with values.
             let key = Bytes::copy_from_slice(key);
             self.candidates.push(Candidate { key, version: record.version, bytes, has_ttl, has_elements: false });

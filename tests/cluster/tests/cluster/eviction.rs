@@ -11,6 +11,8 @@ use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use redis::{Connection, cmd};
 use serde_json::json;
 use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, until};
+use thermocline_proto::v1::{self, transfer_client::TransferClient};
+use tokio::runtime::Runtime;
 
 use crate::transfer::command;
 
@@ -127,6 +129,17 @@ fn until_policy(cluster: &Cluster, nodes: &[&str], policy: &str) -> Result<()> {
             let (_, configured): (String, String) = command("CONFIG GET maxmemory-policy").query(redis)?;
             ensure!(configured == policy && info(redis, "memory", "maxmemory_policy")? == policy, "{configured}");
         }
+        Ok(())
+    })
+}
+
+/// Imports one element of a list, and leaves the list incomplete.
+fn import_part(cluster: &Cluster, key: &'static str, offset: u64) -> Result<()> {
+    let (r#type, elements) = (v1::ValueType::List.into(), vec![v1::CollectionElement::default()]);
+    let part = v1::TypedRecord { key: key.into(), r#type, elements, offset, more: true, ..Default::default() };
+    Runtime::new()?.block_on(async {
+        let mut client = TransferClient::new(cluster.channel(cluster.kv(NODES[0])?)?);
+        client.import(v1::ImportRequest { header: None, records: vec![part] }).await?;
         Ok(())
     })
 }
@@ -268,9 +281,12 @@ fn only_the_manifest_turns_eviction_on_and_with_ttl_spares_other_keys() -> Resul
     cluster.apply("StorageCluster", CLUSTER, json!({"eviction": "WithTtl"}))?;
     until_policy(&cluster, &NODES[..1], "volatile-lfu")?;
     until("the tiers have room", || write(redis, "probe", 0))?;
+    import_part(&cluster, "started", 0)?;
+    (0..2).try_for_each(|offset| import_part(&cluster, "continued", offset))?;
     // Keys without a TTL displace all others, and then fill the node.
     let added = fill_until_refused(redis, "added")?;
     ensure!(added > expiring / 2, "only {added} keys have replaced {expiring}");
+    assert_eq!(command("EXISTS started continued").query::<u8>(redis)?, 2, "incomplete imports stay");
     assert_eq!(count_present(redis, "expiring", 0..expiring)?, 0);
     assert_eq!(count_present(redis, "kept", 0..kept)? + count_present(redis, "added", 0..added)?, kept + added);
     assert_eq!(info(redis, "stats", "evicted_keys")?, expiring.to_string());

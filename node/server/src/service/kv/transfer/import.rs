@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thermocline_kv::Isolation;
 use thermocline_kv::range::COLLECTION_TYPES;
+use thermocline_kv::{Isolation, incomplete};
 use thermocline_proto::replica::v1 as wire;
 use thermocline_proto::{EXPIRING_HASH_TYPE, FIRST_OWN_KEY, v1};
 use thermocline_shard::operation::{Change, Update, plain};
@@ -23,8 +23,6 @@ use crate::service::kv::{ShardPlane, request_id, with_routes};
 use crate::service::{Rejection, limits, status};
 use crate::telemetry::chain;
 
-/// The TTL of an incomplete collection: twice as long as a client retries one write.
-const INCOMPLETE_TTL_MS: u64 = 600_000;
 /// The stored records of one request, each with [`CHANGE_OVERHEAD_BYTES`].
 const MAX_CHANGE_BYTES: usize = 32 << 20;
 const CHANGE_OVERHEAD_BYTES: usize = 96;
@@ -56,12 +54,30 @@ impl Importer<'_> {
         for record in records {
             placed.push((self.shard_end(&record).await?, record));
         }
-        let random = self.random;
-        let computed = self.plane.local.requests.run(0, None, move || changes_of(placed, random)).await;
+        let (random, provisional) = (self.random, self.provisional_expiry());
+        let computed = self.plane.local.requests.run(0, None, move || changes_of(placed, provisional, random)).await;
         let (length, changes) = computed.map_err(|error| status::of_admission(&error))??;
         let changes = changes.into_iter().map(|change| Change { bulk, ..change }).collect();
         self.plane.store.update(Update { changes, ..Update::default() }, request_id(header.as_ref())?).await?;
         Ok(length)
+    }
+
+    /// The expiry of an incomplete collection. Only key eviction needs the mark, which depends on this node's clock.
+    fn provisional_expiry(&self) -> v1::Expiry {
+        let cluster = &self.plane.cluster;
+        if cluster.book.prefixes.load().has_eviction() {
+            v1::Expiry { ttl_ms: 0, at_ms: incomplete::marked_deadline(cluster.host.now_millis()) }
+        } else {
+            v1::Expiry { ttl_ms: incomplete::TTL_MS, at_ms: 0 }
+        }
+    }
+
+    fn renewal(&self, key: &Bytes) -> Vec<Bytes> {
+        let (command, ms) = match self.provisional_expiry() {
+            v1::Expiry { ttl_ms: 0, at_ms } => ("PEXPIREAT", at_ms),
+            v1::Expiry { ttl_ms, .. } => ("PEXPIRE", ttl_ms),
+        };
+        vec![command.into(), key.clone(), ms.to_string().into()]
     }
 
     /// A collection's elements must stay in the shard of its head.
@@ -87,7 +103,7 @@ impl Importer<'_> {
                 } else {
                     portable::add_command(key, of, elements)
                 };
-                let replies = self.run_at(key, version, &[add, renewal(key)]).await?;
+                let replies = self.run_at(key, version, &[add, self.renewal(key)]).await?;
                 portable::length_after(of, stored, &replies).map_err(|cause| invalid(key, &cause))?
             }
         };
@@ -102,7 +118,7 @@ impl Importer<'_> {
         let (key, (len, version)) = (&part.key, self.stored_string(&part).await?);
         let commands = string::portable::write_commands(key, len, part.elements.iter().cloned().map(element));
         let mut commands = commands.map_err(|cause| invalid(key, &cause))?;
-        commands.push(renewal(key));
+        commands.push(self.renewal(key));
         let replies = self.run_at(key, version, &commands).await?;
         string::portable::check_replies(&replies).map_err(|cause| invalid(key, &cause))?;
         if !part.more {
@@ -222,7 +238,11 @@ fn check(records: &[v1::TypedRecord]) -> Result<(), Status> {
 }
 
 /// The length of the last collection, and the changes that replace the keys. Each record comes with the end of its shard.
-fn changes_of(records: Vec<(Bytes, v1::TypedRecord)>, random: fn() -> u64) -> Result<(u64, Vec<Change>), Status> {
+fn changes_of(
+    records: Vec<(Bytes, v1::TypedRecord)>,
+    provisional: v1::Expiry,
+    random: fn() -> u64,
+) -> Result<(u64, Vec<Change>), Status> {
     let (mut changes, mut length, mut bytes) = (BTreeMap::new(), 0, 0);
     for (shard_end, record) in records {
         let mut at_ms = record.expires_at_ms;
@@ -246,11 +266,7 @@ fn changes_of(records: Vec<(Bytes, v1::TypedRecord)>, random: fn() -> u64) -> Re
             length = 0;
             vec![plain(key.clone(), Some(record.value))]
         };
-        let expiry = Some(if record.more {
-            v1::Expiry { ttl_ms: INCOMPLETE_TTL_MS, at_ms: 0 }
-        } else {
-            v1::Expiry { ttl_ms: 0, at_ms }
-        });
+        let expiry = Some(if record.more { provisional } else { v1::Expiry { ttl_ms: 0, at_ms } });
         for mut change in stored {
             bytes += change.key.len() + change.value.as_ref().map_or(0, Bytes::len) + CHANGE_OVERHEAD_BYTES;
             // Elements do not expire by themselves.
@@ -264,10 +280,6 @@ fn changes_of(records: Vec<(Bytes, v1::TypedRecord)>, random: fn() -> u64) -> Re
 
 fn is_large_string(record: &v1::TypedRecord) -> bool {
     record.r#type() == v1::ValueType::LargeString
-}
-
-fn renewal(key: &Bytes) -> Vec<Bytes> {
-    vec!["PEXPIRE".into(), key.clone(), INCOMPLETE_TTL_MS.to_string().into()]
 }
 
 fn collection_type(record: &v1::TypedRecord) -> Option<Type> {
