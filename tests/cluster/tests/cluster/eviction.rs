@@ -10,7 +10,7 @@ use rand::RngExt;
 use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use redis::{Connection, cmd};
 use serde_json::json;
-use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, until};
+use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, Valkey, until};
 use thermocline_proto::v1::{self, transfer_client::TransferClient};
 use tokio::runtime::Runtime;
 
@@ -296,5 +296,30 @@ fn only_the_manifest_turns_eviction_on_and_with_ttl_spares_other_keys() -> Resul
 
     cluster.apply("StorageCluster", CLUSTER, json!({"eviction": null}))?;
     until_policy(&cluster, &NODES[..1], "noeviction")?;
+    cluster.finish()
+}
+
+#[suite::long]
+#[test]
+fn an_import_starts_a_collection_over_that_the_cluster_loses_between_two_pages() -> Result<()> {
+    const LENGTH: u64 = 10_000;
+    const DROP_IF_PARTIAL: &str = "local n = redis.call(ARGV[1], KEYS[1]) \
+        return n > 0 and n < tonumber(ARGV[2]) and redis.call('DEL', KEYS[1]) or 0";
+    let (valkey, cluster) = (Valkey::start()?, Cluster::start(Spec::default().redis().single_node())?);
+    let url = format!("redis://{}", valkey.address);
+    let (source, redis) = (&mut redis::Client::open(url.as_str())?.get_connection()?, &mut cluster.connect(NODES[0])?);
+    // Each key is named after the command that returns its length.
+    for (key, add) in [("SCARD", "SADD SCARD"), ("XLEN", "XADD XLEN * field")] {
+        command("FLUSHALL").exec(source)?;
+        (0..LENGTH).try_for_each(|number| command(add).arg(number).exec(source))?;
+        thread::scope(|scope| {
+            let import = scope.spawn(|| cluster.run(&["import", "--from", &url]));
+            while !cmd("EVAL").arg((DROP_IF_PARTIAL, 1, key, key, LENGTH)).query::<bool>(redis)? {
+                ensure!(!import.is_finished(), "{key} was never partial");
+            }
+            import.join().unwrap()
+        })?;
+        assert_eq!(cmd(key).arg(key).query::<u64>(redis)?, LENGTH, "{key}");
+    }
     cluster.finish()
 }

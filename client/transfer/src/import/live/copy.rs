@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use redis::{Pipeline, pipe};
+use redis::{Pipeline, Value, pipe};
 use tokio::time::Instant;
 
 use super::server::Connection;
@@ -26,6 +26,8 @@ const WRITE_BYTES: usize = 1 << 20;
 pub(super) const MISSING: i64 = -2;
 /// The reply of `HPTTL` for a field without a TTL.
 const PERSISTENT: i64 = -1;
+/// How often the copy of a key starts over because the cluster has lost its first pages.
+const MAX_RESTARTS: u32 = 2;
 
 pub(super) enum Outcome {
     Copied,
@@ -33,6 +35,8 @@ pub(super) enum Outcome {
     Torn,
     /// The key expired or was deleted after the scan.
     Gone,
+    /// The cluster evicted, expired or deleted the key between two pages. It has no part of it now.
+    Lost,
     Skipped(String),
 }
 
@@ -79,7 +83,7 @@ impl Copier {
             return Ok(());
         }
         let (outcome, label) = (self.copy(&key).await?, || key_label(database, &key));
-        if !matches!(outcome, Outcome::Gone | Outcome::Skipped(_)) {
+        if matches!(outcome, Outcome::Copied | Outcome::Torn) {
             self.import.tally.copied(1);
         }
         match outcome {
@@ -88,20 +92,24 @@ impl Copier {
                 let problem = "changed while it was copied, so it may lack or repeat elements; stop its writers";
                 self.import.tally.warn(&format!("{} {problem}", label()));
             }
+            Outcome::Lost => {
+                self.import.tally.skip(label(), "the cluster kept evicting or deleting it during the copy")
+            }
             Outcome::Skipped(reason) => self.import.tally.skip(label(), reason),
         }
         Ok(())
     }
 
-    /// Replaces the key in the cluster. Starts over if the cluster is unavailable or the key changes its type.
+    /// Replaces the key in the cluster. Starts over if the cluster is unavailable or loses the key, or if the key changes its type.
     async fn copy(&self, key: &[u8]) -> Result<Outcome, Failure> {
         let to = match prefixed_name(&self.import.prefix, key) {
             Ok(to) => to,
             Err(reason) => return Ok(Outcome::Skipped(reason.to_owned())),
         };
-        let mut deadline = None;
+        let (mut deadline, mut restarts) = (None, 0);
         let error = loop {
             match self.attempt(key, &to).await {
+                Ok(Outcome::Lost) if restarts < MAX_RESTARTS => restarts += 1,
                 Ok(outcome) => return Ok(outcome),
                 Err(error) if error.has_code("TRYAGAIN") || error.has_code("WRONGTYPE") => {
                     let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.import.patience);
@@ -152,7 +160,9 @@ impl Copier {
                     write.cmd("PEXPIRE").arg(to).arg(ttl_ms);
                 }
             }
-            self.write(&write).await?;
+            if !self.write_page(to, &write, offset == 0).await? {
+                return Ok(Outcome::Lost);
+            }
             if page.len() < MAX_VALUE_BYTES {
                 break;
             }
@@ -179,8 +189,8 @@ impl Copier {
                 break Outcome::Skipped("one of its elements exceeds 8 MiB".to_owned());
             }
             for elements in arguments.chunks(width * WRITE_BYTES.div_ceil(largest)) {
-                let mut write = pipe();
-                if !std::mem::replace(&mut started, true) {
+                let (mut write, is_first) = (pipe(), !std::mem::replace(&mut started, true));
+                if is_first {
                     write.cmd("DEL").arg(to);
                 }
                 if self.has_field_ttls && collection == Collection::Hash {
@@ -191,8 +201,8 @@ impl Copier {
                 if ttl_ms > 0 {
                     write.cmd("PEXPIRE").arg(to).arg(ttl_ms);
                 }
-                if !write.is_empty() {
-                    self.write(&write).await?;
+                if !self.write_page(to, &write, is_first).await? {
+                    return Ok(Outcome::Lost);
                 }
             }
             if next == 0 {
@@ -252,6 +262,25 @@ impl Copier {
             };
         }
         Ok(())
+    }
+
+    /// A later page would recreate a key that the cluster has lost. Then this deletes it again, and returns `false`.
+    async fn write_page(&self, to: &[u8], commands: &Pipeline, is_first: bool) -> Result<bool, Failure> {
+        if is_first {
+            return self.write(commands).await.map(|()| true);
+        }
+        // An atomic pipeline would lose the error code of a failed EXEC.
+        let mut transaction = pipe();
+        transaction.cmd("MULTI").ignore().cmd("EXISTS").arg(to).ignore();
+        for command in commands.cmd_iter() {
+            transaction.add_command(command.clone()).ignore();
+        }
+        let (replies,): (Vec<Value>,) = self.target.query(transaction.cmd("EXEC")).await?;
+        let has_existed = matches!(replies.first(), Some(Value::Int(1)));
+        if !has_existed {
+            self.write(pipe().cmd("DEL").arg(to)).await?;
+        }
+        Ok(has_existed)
     }
 
     pub(super) async fn write(&self, commands: &Pipeline) -> Result<(), Failure> {

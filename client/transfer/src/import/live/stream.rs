@@ -93,9 +93,12 @@ impl Copier {
             self.write(pipe().cmd("DEL").arg(to)).await?;
             return Ok(Outcome::Skipped("one of its entries exceeds 8 MiB".to_owned()));
         };
+        if self.target.query::<(bool,)>(pipe().cmd("EXISTS").arg(to)).await? == (false,) {
+            return Ok(Outcome::Lost);
+        }
         let (mut finish, counters) = (pipe(), ("ENTRIESADDED", added.max(copied), "MAXDELETEDID", deleted.to_string()));
         finish.cmd("XSETID").arg((to, last_id.to_string(), counters));
-        // The TTL comes last, because XADD would recreate a stream that expired during the copy.
+        // The TTL comes last, so that the stream does not expire during the copy.
         if let (ttl_ms @ (MISSING | 0..),) = self.source.query(pipe().cmd("PTTL").arg(key)).await? {
             finish.cmd("PEXPIRE").arg((to, ttl_ms));
         }
@@ -115,7 +118,7 @@ impl Copier {
                 if fields.iter().map(Vec::len).sum::<usize>() > MAX_ELEMENT_BYTES {
                     return Ok(None);
                 }
-                write.cmd("XADD").arg((to, id.to_string(), fields));
+                write.cmd("XADD").arg((to, "NOMKSTREAM", id.to_string(), fields));
                 (next, copied) = (id.successor(), copied + 1);
             }
             if !write.is_empty() {
