@@ -62,8 +62,8 @@ impl Background {
                     threads.push(spawn("promoter", &components.mover, move |mover| run_promoter(mover, number == 0)));
                 }
                 threads.push(spawn("enforcer", &components.mover, run_enforcer));
-                threads.push(spawn("spiller", &components.reader, run_spiller));
             }
+            threads.push(spawn("spiller", &components.reader, run_spiller));
         }
         Self {
             components: Arc::clone(components),

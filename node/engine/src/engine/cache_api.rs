@@ -63,6 +63,16 @@ impl Engine {
         self.components.storage.database.has_snapshot_from(sequence_number.saturating_sub(1))
     }
 
+    /// Spills the held snapshots, so that compactions drop dead records again. Large ones are spilled in the background.
+    pub fn detach_snapshots(&self) {
+        self.components.reader.held_snapshots.detach();
+    }
+
+    /// Ends the scans, exports and backups whose snapshots cannot be spilled.
+    pub fn expire_undetachable_snapshots(&self) {
+        self.components.reader.held_snapshots.expire_undetachable();
+    }
+
     /// As [`reclaim`](Self::reclaim) for ascending ranges, however few of their records are dead. Returns `false` if a tier move or
     /// a full device has kept it from a part.
     ///

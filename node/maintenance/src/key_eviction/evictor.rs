@@ -33,6 +33,10 @@ const FRUITLESS_SHARE: u64 = 4;
 /// Writers count as waiting for this long after one did.
 const WAIT_OUTLASTS: Duration = Duration::from_secs(1);
 const SNAPSHOT_POLL: Duration = Duration::from_millis(20);
+/// Most snapshots end sooner, and are not worth a spill.
+const DETACH_AFTER: Duration = Duration::from_millis(500);
+/// A snapshot that cannot be spilled ends after this long, if writers wait.
+const EXPIRE_AFTER: Duration = Duration::from_secs(5);
 /// Up to so many stored bytes, all dead records are freed before each step ...
 const SMALL_STORE_BYTES: u64 = 1 << 30;
 /// ... and in a larger store the dense ones, when this part of the capacity was written.
@@ -188,7 +192,7 @@ impl<'a> Evictor<'a> {
             self.layout = layout;
             self.credit.forfeit();
         }
-        let writers_wait = self.node.state.lock().writers_waited_at.is_some_and(|at| at.elapsed() < WAIT_OUTLASTS);
+        let writers_wait = self.writers_wait();
         let Some(bytes) = is_active.then(|| self.credit.step(&fill, writers_wait)).flatten() else {
             self.exhausted = None;
             return Ok(None);
@@ -196,6 +200,10 @@ impl<'a> Evictor<'a> {
         let rules = self.node.cluster.book.prefixes.load_full();
         let is_unchanged = |(at, then): &(u64, Arc<PrefixMap>)| *at == fill.written_bytes && Arc::ptr_eq(then, &rules);
         Ok((!self.exhausted.as_ref().is_some_and(is_unchanged)).then_some((fill, bytes)))
+    }
+
+    fn writers_wait(&self) -> bool {
+        self.node.state.lock().writers_waited_at.is_some_and(|at| at.elapsed() < WAIT_OUTLASTS)
     }
 
     fn current_layout(&self) -> Layout {
@@ -232,13 +240,19 @@ impl<'a> Evictor<'a> {
         Ok(true)
     }
 
-    /// First waits for the snapshots that keep dead records, such as those of shard moves and backups.
+    /// First gets rid of the snapshots that keep dead records, such as those of shard moves and backups.
     async fn reclaim<T: Send + 'static>(
         &self,
         pass: impl FnOnce(&Engine) -> std::result::Result<T, EngineError> + Send + 'static,
     ) -> Result<T> {
-        let sequence_number = self.node.engine().sequence_number();
+        let (sequence_number, started) = (self.node.engine().sequence_number(), Instant::now());
         while self.node.blocking(move |engine| engine.has_snapshot_before(sequence_number)).await? {
+            if started.elapsed() > DETACH_AFTER {
+                self.node.blocking(Engine::detach_snapshots).await?;
+            }
+            if started.elapsed() > EXPIRE_AFTER && self.writers_wait() {
+                self.node.blocking(Engine::expire_undetachable_snapshots).await?;
+            }
             sleep(SNAPSHOT_POLL).await;
         }
         self.node.blocking(pass).await?.map_err(EvictionError::Reclaim)

@@ -323,3 +323,27 @@ fn an_import_starts_a_collection_over_that_the_cluster_loses_between_two_pages()
     }
     cluster.finish()
 }
+
+#[suite::long]
+#[test]
+fn an_open_export_does_not_stop_eviction_and_keeps_its_keys() -> Result<()> {
+    // Without a second tier, no demotion spills the snapshot.
+    let one_tier = spec("AllKeys", 40, 0).pool(json!({"tiers": [{"name": "hot", "size": "40Mi"}]}));
+    let cluster = Cluster::start(one_tier.single_node().paused())?;
+    until_policy(&cluster, &NODES[..1], "allkeys-lfu")?;
+    let (runtime, filled) = (Runtime::new()?, 28 * KEYS_PER_MIB);
+    flood(&cluster, &NODES[..1], "flood", 0..filled)?;
+    let mut export = runtime.block_on(async {
+        let mut client = TransferClient::new(cluster.channel(cluster.kv(NODES[0])?)?);
+        anyhow::Ok(client.export(v1::ExportRequest::default()).await?.into_inner())
+    })?;
+    let mut records = runtime.block_on(export.message())?.context("the export is empty")?.records;
+
+    flood(&cluster, &NODES[..1], "flood", filled..filled + 16 * KEYS_PER_MIB)?;
+    ensure!(cluster.metric(NODES[0], EVICTED)? > 0.0, "nothing was evicted");
+    while let Some(response) = runtime.block_on(export.message())? {
+        records.extend(response.records);
+    }
+    assert_eq!(records.iter().filter(|record| !record.more).count() as u64, filled);
+    cluster.finish()
+}

@@ -61,6 +61,8 @@ struct Held {
     is_queued: AtomicBool,
     /// Set when it is dropped or has expired, which cancels its spills.
     is_released: AtomicBool,
+    /// Whether it serves a move or a repair, and not a client.
+    is_for_replica: AtomicBool,
 }
 
 /// The ranges of all [`RangeSnapshot`]s. Each is named here after its snapshot was taken, and no longer before that is released.
@@ -114,6 +116,7 @@ impl HeldSnapshot {
             cursors: AtomicU64::new(0),
             is_queued: AtomicBool::new(false),
             is_released: AtomicBool::new(false),
+            is_for_replica: AtomicBool::new(false),
         });
         held.reader.held_snapshots.register(&held);
         RangeSnapshot { held, range, taken, lost: Vec::new() }
@@ -126,6 +129,7 @@ impl RangeSnapshot {
     #[doc(hidden)]
     #[must_use]
     pub fn with_lost_ranges(mut self) -> Self {
+        self.held.is_for_replica.store(true, Ordering::Relaxed);
         self.lost.extend(self.held.view.lock().take_lost(&self.range));
         self
     }

@@ -53,6 +53,16 @@ impl HeldSnapshots {
         }
     }
 
+    /// Ends the snapshots of clients that cannot detach. Those of replicas stay, or a repair might never finish.
+    pub(crate) fn expire_undetachable(&self) {
+        for held in self.all().filter(|held| !held.is_for_replica.load(Ordering::Relaxed)) {
+            if !held.is_released.load(Ordering::Relaxed) && !held.spill(0) {
+                tracing::warn!("ending a snapshot that blocks key eviction and cannot be spilled; its transfer fails");
+                held.expire();
+            }
+        }
+    }
+
     pub(super) fn delete_unused_files(&self) {
         let unused: Vec<_> = self.files.lock().extract_if(.., |file| Arc::strong_count(file) == 1).collect();
         drop(unused);
@@ -107,10 +117,14 @@ impl Held {
             if is_due && !self.spill(tier) && pinned.room == 0 {
                 let tier = self.reader.storage.tiers[tier].name();
                 tracing::warn!(tier, "ending a snapshot that pins files on a full device; its transfer fails");
-                self.is_released.store(true, Ordering::Relaxed);
-                self.view.lock().expire();
+                self.expire();
             }
         }
+    }
+
+    fn expire(&self) {
+        self.is_released.store(true, Ordering::Relaxed);
+        self.view.lock().expire();
     }
 
     fn pinned(&self, tier: usize) -> Pinned {

@@ -91,3 +91,18 @@ fn a_snapshot_survives_a_spill_without_room_and_fails_once_it_has_expired() {
     snapshot.held.view.lock().expire();
     assert!(matches!(snapshot.logical_hash(Effort::Full), Err(EngineError::ScanExpired)));
 }
+
+#[test]
+fn key_eviction_ends_only_the_snapshots_of_clients_that_cannot_be_spilled() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = layered(directory.path());
+    let hold = || engine.hold_snapshot().unwrap().confine(KeyRange::all());
+    let spilled = hold();
+    engine.detach_snapshots();
+    engine.storage().space.set_reserve(2, u64::MAX);
+    let (client, replica) = (hold(), hold().with_lost_ranges());
+    engine.expire_undetachable_snapshots();
+    assert_eq!([&spilled, &client, &replica].map(|one| one.logical_hash(Effort::Full).is_ok()), [true, false, true]);
+    drop(replica);
+    assert!(!engine.has_snapshot_before(u64::MAX));
+}
