@@ -6,11 +6,12 @@ use thermocline_engine::Fill;
 
 /// Keys are evicted from this share of the capacity on.
 const NEARLY_FULL: f64 = 0.8;
-/// Writers stop at this share. The engine would refuse them only at about 0.98.
+/// Writers stop at this share.
 const WRITE_LIMIT: f64 = 0.92;
-/// After an arrival, waiting writers displace keys only above the first share, and only down to the second.
-const STARVED: f64 = 0.9;
-const RELIEVED: f64 = 0.88;
+/// The engine refuses them at about this one.
+const REFUSED: f64 = 0.98;
+/// The least share that writers get above the floor.
+const LEAST_ROOM: f64 = 0.01;
 /// One step evicts this part of the capacity, and at most so many bytes, because writers may wait for its compaction.
 const STEP_SHARE: u64 = 10;
 const MAX_STEP_BYTES: u64 = 256 << 20;
@@ -24,14 +25,31 @@ pub(super) fn part(fill: &Fill, share: u64) -> u64 {
     ((fill.capacity_bytes / share) as f64 * fill.compression_ratio) as u64
 }
 
-pub(super) fn is_nearly_full(fill: &Fill) -> bool {
-    fill.used_bytes as f64 > fill.capacity_bytes as f64 * NEARLY_FULL
+fn level(fill: &Fill, share: f64) -> u64 {
+    (fill.capacity_bytes as f64 * share) as u64
+}
+
+fn uncompressed(fill: &Fill, stored_bytes: u64) -> u64 {
+    (stored_bytes as f64 * fill.compression_ratio) as u64
+}
+
+/// In stored bytes. Above a high floor, writers get half of what is left.
+fn write_limit(fill: &Fill, floor: u64) -> u64 {
+    level(fill, WRITE_LIMIT).max(floor.midpoint(level(fill, REFUSED))).max(floor + level(fill, LEAST_ROOM))
 }
 
 /// The stored bytes that writers may still add.
-pub(super) fn room(fill: &Fill, can_evict: bool) -> u64 {
-    let room = ((fill.capacity_bytes as f64 * WRITE_LIMIT) as u64).saturating_sub(fill.used_bytes);
+pub(super) fn room(fill: &Fill, floor: u64, can_evict: bool) -> u64 {
+    let room = write_limit(fill, floor).saturating_sub(fill.used_bytes);
     if can_evict { room } else { room.max(fill.capacity_bytes / UNGUARDED_ROOM_SHARE) }
+}
+
+/// What may have taken space since the last measurement, besides clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Arrival {
+    Replica,
+    /// Its records count as written bytes.
+    Restore,
 }
 
 /// The bytes that clients have written and no eviction has matched. Only they may displace keys.
@@ -39,47 +57,48 @@ pub(super) fn room(fill: &Fill, can_evict: bool) -> u64 {
 pub(super) struct Credit {
     bytes: u64,
     written_bytes: u64,
-    /// Whether a replica or a restore has arrived since the node last had room.
-    has_arrival: bool,
+    /// The bytes above both the floor and [`NEARLY_FULL`]. They stay the clients' when a replica arrives.
+    excess: u64,
+    floor: u64,
 }
 
 impl Credit {
-    /// Adds the writes since the last call.
-    pub(super) fn earn(&mut self, fill: &Fill) {
+    /// The stored bytes up to which arrivals have filled the node. Eviction frees only what lies above. It sinks with the usage.
+    pub(super) const fn floor(&self) -> u64 {
+        self.floor
+    }
+
+    /// Adds the writes since the last call, and raises the floor by the space of an arrival.
+    pub(super) fn earn(&mut self, fill: &Fill, arrival: Option<Arrival>) {
         let new = fill.written_bytes.saturating_sub(self.written_bytes);
         self.bytes = (self.bytes + new).min(part(fill, CREDIT_SHARE));
         self.written_bytes = fill.written_bytes;
-        self.has_arrival &= is_nearly_full(fill);
-    }
-
-    /// A replica or a restore has come or gone. Earlier writes must not pay for its space.
-    pub(super) const fn forfeit(&mut self) {
-        self.bytes = 0;
-    }
-
-    /// A replica or a restore has taken space. Waiting writers must not free it.
-    pub(super) const fn note_arrival(&mut self) {
-        self.has_arrival = true;
+        self.floor = self.floor.min(fill.used_bytes);
+        if let Some(arrival) = arrival {
+            let of_clients = if arrival == Arrival::Replica { self.excess + new } else { 0 };
+            self.bytes = self.bytes.min(of_clients);
+            self.floor = fill.used_bytes.saturating_sub((of_clients as f64 / fill.compression_ratio) as u64);
+        }
+        self.excess = uncompressed(fill, fill.used_bytes.saturating_sub(self.floor.max(level(fill, NEARLY_FULL))));
     }
 
     pub(super) const fn spend(&mut self, bytes: u64) {
         self.bytes = self.bytes.saturating_sub(bytes);
+        self.excess = self.excess.saturating_sub(bytes);
     }
 
-    /// The bytes to evict now. Writers that wait for room cannot earn credit, so they get it in advance. After an arrival, they
-    /// get only what they need to go on.
+    /// The bytes to evict now. Writers that wait for room cannot earn credit, so they get it in advance.
     pub(super) fn step(&mut self, fill: &Fill, writers_wait: bool) -> Option<u64> {
-        if !is_nearly_full(fill) {
+        if self.excess == 0 {
             return None;
         }
-        let step = part(fill, STEP_SHARE).min(MAX_STEP_BYTES);
-        if writers_wait && !self.has_arrival {
-            self.bytes = self.bytes.max(step);
-        } else if writers_wait && fill.used_bytes as f64 > fill.capacity_bytes as f64 * STARVED {
-            let excess = fill.used_bytes.saturating_sub((fill.capacity_bytes as f64 * RELIEVED) as u64);
-            return Some(self.bytes.max((excess as f64 * fill.compression_ratio) as u64).min(step));
+        let above_floor = |stored_bytes: u64| uncompressed(fill, stored_bytes.saturating_sub(self.floor));
+        let step = part(fill, STEP_SHARE).min(MAX_STEP_BYTES).min(above_floor(write_limit(fill, self.floor)));
+        let allowed = step.min(above_floor(fill.used_bytes));
+        if writers_wait {
+            self.bytes = self.bytes.max(allowed);
         }
-        (self.bytes > step / 2).then(|| self.bytes.min(step))
+        Some(self.bytes.min(allowed)).filter(|bytes| *bytes > step / 2)
     }
 }
 
@@ -91,41 +110,47 @@ mod tests {
         Fill { used_bytes, capacity_bytes: 1000, compression_ratio: 2.0, written_bytes }
     }
 
-    #[test]
-    fn a_nearly_full_node_evicts_no_more_than_clients_have_written() {
-        let mut credit = Credit::default();
-        credit.earn(&fill(800, 350));
-        assert_eq!(credit.step(&fill(800, 350), true), None);
-        let steps = [(); 3].map(|()| credit.step(&fill(900, 350), false).inspect(|bytes| credit.spend(*bytes)));
-        assert_eq!(steps, [Some(200), Some(150), None]);
+    fn step_at(credit: &mut Credit, fill: Fill, arrival: Option<Arrival>, writers_wait: bool) -> Option<u64> {
+        credit.earn(&fill, arrival);
+        credit.step(&fill, writers_wait).inspect(|bytes| credit.spend(*bytes))
     }
 
     #[test]
-    fn an_arriving_replica_displaces_nothing_until_clients_write_or_wait() {
-        let mut credit = Credit::default();
-        credit.earn(&fill(700, 1400));
-        credit.forfeit();
-        for (written, writers_wait, step) in [(1400, false, None), (1410, false, None), (1410, true, Some(200))] {
-            credit.earn(&fill(950, written));
-            assert_eq!(credit.step(&fill(950, written), writers_wait), step);
-        }
+    fn a_nearly_full_node_evicts_no_more_than_clients_have_written_until_they_wait() {
+        let credit = &mut Credit::default();
+        assert_eq!(step_at(credit, fill(800, 350), None, true), None);
+        let steps = [false, false, false, true].map(|writers_wait| step_at(credit, fill(900, 350), None, writers_wait));
+        assert_eq!(steps, [Some(200), Some(150), None, Some(200)]);
     }
 
     #[test]
     fn writers_stop_before_the_tiers_are_full_only_if_eviction_can_help() {
-        assert_eq!([800, 920, 1100].map(|used| room(&fill(used, 0), true)), [120, 0, 0]);
-        assert_eq!(room(&fill(1100, 0), false), 125);
+        assert_eq!([800, 920, 1100].map(|used| room(&fill(used, 0), 0, true)), [120, 0, 0]);
+        assert_eq!(room(&fill(1100, 0), 0, false), 125);
     }
 
     #[test]
-    fn waiting_writers_free_the_space_of_an_arrival_only_if_they_have_no_room() {
-        let mut credit = Credit::default();
-        credit.note_arrival();
-        for (used, written, step) in
-            [(880, 10, None), (910, 10, Some(60)), (880, 150, Some(150)), (700, 150, None), (810, 150, Some(200))]
-        {
-            credit.earn(&fill(used, written));
-            assert_eq!(credit.step(&fill(used, written), true), step, "{used} of {written}");
+    fn after_an_arrival_of_any_size_writers_have_room_and_displace_only_their_own_bytes() {
+        for (arrival, written) in [(Arrival::Replica, 1400), (Arrival::Restore, 1900)] {
+            for (used, expected_room) in [(850, 70), (910, 35), (960, 10), (1050, 10)] {
+                let credit = &mut Credit::default();
+                credit.earn(&fill(700, 1400), None);
+                assert_eq!(step_at(credit, fill(used, written), Some(arrival), true), None);
+                assert_eq!(room(&fill(used, written), credit.floor(), true), expected_room);
+                let added = 2 * expected_room;
+                assert_eq!(step_at(credit, fill(used + expected_room, written + added), None, true), Some(added));
+                assert_eq!(step_at(credit, fill(used, written + added), None, true), None);
+            }
         }
+    }
+
+    #[test]
+    fn the_floor_leaves_out_what_clients_have_added_and_sinks_with_the_usage() {
+        let mut credit = Credit::default();
+        credit.earn(&fill(870, 2000), None);
+        credit.earn(&fill(980, 2020), Some(Arrival::Replica));
+        assert_eq!(credit.floor(), 900);
+        credit.earn(&fill(600, 2020), None);
+        assert_eq!(credit.floor(), 600);
     }
 }

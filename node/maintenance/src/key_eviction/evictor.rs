@@ -19,7 +19,7 @@ use thermocline_structures::elements_end;
 use tokio::task::JoinError;
 use tokio::time::{Instant, sleep};
 
-use super::budget::{self, Credit};
+use super::budget::{self, Arrival, Credit};
 use super::ranking::{Rank, Sample};
 use super::{DataReplica, KeyEviction};
 
@@ -64,7 +64,6 @@ enum EvictionError {
 type Result<T> = std::result::Result<T, EvictionError>;
 
 /// What changes when a repair, a move or a restore takes space.
-#[derive(Default, PartialEq, Eq)]
 struct Layout {
     /// Each data replica, and whether it is installed.
     replicas: BTreeSet<(ReplicaId, bool)>,
@@ -72,12 +71,13 @@ struct Layout {
 }
 
 impl Layout {
-    /// Whether a replica was installed or a restore has changed. A split or a start of the node adds no data.
-    fn has_arrival_since(&self, earlier: &Self) -> bool {
-        let is_installed_now =
-            |&(replica, was_installed): &(ReplicaId, bool)| !was_installed && self.replicas.contains(&(replica, true));
-        earlier.replicas.iter().any(is_installed_now)
-            || (!earlier.replicas.is_empty() && earlier.restores_revision != self.restores_revision)
+    /// A replica's records take space before it is reported as installed. A split counts too, but adds nothing.
+    fn arrival_since(&self, earlier: &Self) -> Option<Arrival> {
+        if self.restores_revision != earlier.restores_revision {
+            return Some(Arrival::Restore);
+        }
+        let is_settled = |one @ (_, is_installed): &(ReplicaId, bool)| *is_installed && earlier.replicas.contains(one);
+        (!self.replicas.iter().all(is_settled)).then_some(Arrival::Replica)
     }
 }
 
@@ -104,7 +104,8 @@ impl Step {
 pub(super) struct Evictor<'a> {
     node: &'a KeyEviction,
     credit: Credit,
-    layout: Layout,
+    /// Before the last measurement since eviction was turned on.
+    layout: Option<Layout>,
     /// The next key to look at.
     hand: Bytes,
     /// The ranges whose deletes have not freed their space yet.
@@ -123,7 +124,7 @@ impl<'a> Evictor<'a> {
         Self {
             node,
             credit: Credit::default(),
-            layout: Layout::default(),
+            layout: None,
             hand: Bytes::new(),
             unreclaimed: Vec::new(),
             passed_at: None,
@@ -147,6 +148,7 @@ impl<'a> Evictor<'a> {
     /// Does what is due, and returns the pause that follows.
     async fn advance(&mut self) -> Result<Duration> {
         if !self.node.is_enabled() {
+            self.layout = None;
             return Ok(LONG_INTERVAL);
         }
         if !self.unreclaimed.is_empty() {
@@ -181,17 +183,12 @@ impl<'a> Evictor<'a> {
 
     /// Measures the store. Returns the bytes to evict too, if a step is due.
     async fn due_step(&mut self) -> Result<Option<(Fill, u64)>> {
+        // The compared layouts enclose this measurement and the last one, so they show every arrival between the two.
+        let earlier = self.layout.replace(self.current_layout());
         let fill = self.node.blocking(Engine::fill).await?;
-        // After the measurement, which therefore has no arrival that this lacks.
         let (layout, is_active) = (self.current_layout(), self.node.is_active());
-        self.credit.earn(&fill);
-        if layout != self.layout {
-            if layout.has_arrival_since(&self.layout) {
-                self.credit.note_arrival();
-            }
-            self.layout = layout;
-            self.credit.forfeit();
-        }
+        self.credit.earn(&fill, earlier.and_then(|earlier| layout.arrival_since(&earlier)));
+        self.node.state.lock().floor = self.credit.floor();
         let writers_wait = self.writers_wait();
         let Some(bytes) = is_active.then(|| self.credit.step(&fill, writers_wait)).flatten() else {
             self.exhausted = None;

@@ -50,6 +50,8 @@ struct State {
     writers_waited_at: Option<Instant>,
     /// Whether too few keys may be evicted to make room.
     is_exhausted: bool,
+    /// See [`budget::Credit::floor`].
+    floor: u64,
 }
 
 /// A data replica of users' keys on this node.

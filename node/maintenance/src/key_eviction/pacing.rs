@@ -112,11 +112,11 @@ impl Pacer<'_> {
 
     /// `None` while this node does not evict.
     fn own_room(&mut self, fill: &Fill) -> Option<u64> {
-        let is_active = self.node.is_active();
-        let is_stopped = is_active && budget::room(fill, true) == 0;
+        let (is_active, floor) = (self.node.is_active(), self.node.state.lock().floor);
+        let is_stopped = is_active && budget::room(fill, floor, true) == 0;
         self.stopped_at = is_stopped.then(|| self.stopped_at.unwrap_or_else(Instant::now));
         let is_stuck = self.stopped_at.is_some_and(|since| since.elapsed() > LONGEST_STOP);
-        is_active.then(|| budget::room(fill, !is_stuck && !self.node.state.lock().is_exhausted))
+        is_active.then(|| budget::room(fill, floor, !is_stuck && !self.node.state.lock().is_exhausted))
     }
 
     fn mark_ages(&mut self, fill: &Fill, replicas: &[DataReplica]) {

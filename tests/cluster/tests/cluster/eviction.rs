@@ -202,9 +202,8 @@ fn five_times_the_capacity_meets_no_oom_and_the_keys_that_are_read_stay() -> Res
     cluster.finish()
 }
 
-#[suite::long]
-#[test]
-fn a_move_evicts_nothing_and_a_full_follower_makes_its_own_room() -> Result<()> {
+/// Writes keys, and moves all of them to one follower with 40 MiB, which evicts none. Returns its name too.
+fn filled_by_a_move(read_keys: u64, filled: u64) -> Result<(Cluster, String)> {
     // With these limits, a move may fill the only tier of its target.
     let one_tier = spec("AllKeys", 40, 0).pool(json!({"tiers": [{"name": "hot", "size": "40Mi"}]})).paused();
     let permissive = one_tier.object("StorageTier", "hot", json!({"watermarks": {"highPercent": 99}}));
@@ -218,7 +217,6 @@ fn a_move_evicts_nothing_and_a_full_follower_makes_its_own_room() -> Result<()> 
         cluster.transfer_leadership(shard, leader)?;
         cluster.move_shard(shard)?;
     }
-    let (read_keys, filled) = (4 * KEYS_PER_MIB, 30 * KEYS_PER_MIB);
     flood(&cluster, &NODES, "read", 0..read_keys)?;
     flood(&cluster, &NODES, "flood", 0..filled)?;
     assert_eq!(count_present(&mut cluster.connect(full)?, "read", 0..read_keys)?, read_keys);
@@ -229,14 +227,38 @@ fn a_move_evicts_nothing_and_a_full_follower_makes_its_own_room() -> Result<()> 
     cluster.transfer_leadership("z", third)?;
     thread::sleep(Duration::from_secs(3));
     let used = cluster.metric(full, "thermocline_tier_size_bytes{tier=\"hot\"}")?;
-    ensure!(used > f64::from(32 << 20), "the node has only {used} bytes");
+    ensure!(used as u64 >= (read_keys + filled) * KEY_BYTES as u64, "the node has only {used} bytes");
     assert_eq!(cluster.total(EVICTED)?, 0.0);
+    Ok((cluster, full.to_owned()))
+}
 
+#[suite::long]
+#[test]
+fn writers_do_not_free_the_space_of_a_move_beyond_their_limit() -> Result<()> {
+    let (filled, added) = (37 * KEYS_PER_MIB, 3 * KEYS_PER_MIB);
+    let (cluster, _) = filled_by_a_move(0, filled)?;
+    for start in (0..added).step_by(8) {
+        flood(&cluster, &NODES, "added", start..start + 8)?;
+        // Each step rounds up to a whole key.
+        let (evicted, written) = (cluster.total(EVICTED)? as u64, start + 8);
+        ensure!(evicted <= written + written / 8, "{written} keys have displaced {evicted}");
+    }
+    ensure!(cluster.total(EVICTED)? > 0.0, "nothing was evicted");
+    cluster.finish()
+}
+
+#[suite::long]
+#[test]
+fn a_move_evicts_nothing_and_a_full_follower_makes_its_own_room() -> Result<()> {
+    let (read_keys, filled) = (4 * KEYS_PER_MIB, 30 * KEYS_PER_MIB);
+    let (cluster, full) = filled_by_a_move(read_keys, filled)?;
     // Eviction needs no controller.
     cluster.kill_supervisor()?;
     while_reading(&cluster, read_keys, || flood(&cluster, &NODES, "flood", filled..3 * filled))?;
-    ensure!(cluster.metric(full, EVICTED)? >= filled as f64, "the follower has evicted too little");
-    assert_eq!(cluster.metric(second, EVICTED)? + cluster.metric(third, EVICTED)?, 0.0);
+    ensure!(cluster.metric(&full, EVICTED)? >= filled as f64, "the follower has evicted too little");
+    for other in NODES.into_iter().filter(|node| *node != full) {
+        assert_eq!(cluster.metric(other, EVICTED)?, 0.0);
+    }
     cluster.start_supervisor()?;
     cluster.finish()
 }
