@@ -1,8 +1,8 @@
 //! A client that reads no replies, usually because it is still writing its pipeline.
 //!
 //! Its connection holds the commands or their replies, whichever are smaller: each byte that is parsed earns the output a byte of
-//! credit, and what cannot run stays in the input. Once the input is full, commands run on until the output is full too. The rest of
-//! the pipeline is then refused, so that the client can finish writing and gets a reply for every command.
+//! credit, and what cannot run stays in the input. Once the input is full, commands run on until the output is full too. After
+//! [`STALL_TIMEOUT`] the rest is refused, so that the client can finish writing and gets a reply for every command.
 
 use std::future::poll_fn;
 use std::io;
@@ -18,8 +18,6 @@ use crate::input::LARGE_READ_BYTES;
 
 /// A client that has read nothing for this long is not merely slower than the node.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Below redis-py's default socket timeout of 5 s, so that it sees the error.
-const REFUSE_AFTER: Duration = Duration::from_secs(3);
 
 /// What a connection does after a time without progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,13 +36,11 @@ impl Connection {
     pub(super) fn remedy(&self, stalled: Duration) -> Remedy {
         let session = &self.session;
         let is_deadlocked = self.input.is_full && session.is_logged_in() && !session.is_parked() && !session.has_quit;
-        // With little input, the client may have written all, and only the pool is exhausted.
-        let patience = if self.input.buffer.len() >= LARGE_READ_BYTES { REFUSE_AFTER } else { STALL_TIMEOUT };
-        match (is_deadlocked, stalled) {
-            (true, stalled) if stalled >= patience => Remedy::Refuse,
-            (true, _) => Remedy::RunOn,
-            (false, stalled) if stalled >= STALL_TIMEOUT => Remedy::Disconnect,
-            (false, _) => Remedy::Wait,
+        match (is_deadlocked, stalled >= STALL_TIMEOUT) {
+            (true, true) => Remedy::Refuse,
+            (true, false) => Remedy::RunOn,
+            (false, true) => Remedy::Disconnect,
+            (false, false) => Remedy::Wait,
         }
     }
 

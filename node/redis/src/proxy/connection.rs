@@ -69,11 +69,14 @@ impl Connection {
                 return Ok(());
             }
             self.link.set_busy(self.is_admitted && (is_sending || self.router.is_busy()));
+            // The node refuses a stalled pipeline after its own timeout, and the client must get those errors.
+            let stall_timeout =
+                if is_closing || self.router.has_parsed_all() { STALL_TIMEOUT } else { 2 * STALL_TIMEOUT };
             tokio::select! {
                 biased;
                 () = &mut shutdown, if !is_closing => (is_closing, self.router.has_input_ended) = (true, true),
                 progress = poll_fn(|context| self.poll_progress(context)) => progress?,
-                () = async { sleep(STALL_TIMEOUT).await }, if is_sending || is_closing => {
+                () = async { sleep(stall_timeout).await }, if is_sending || is_closing => {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
             }

@@ -75,12 +75,13 @@ async fn the_commands_beyond_the_limit_get_an_error_and_do_not_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_reads_slowly_while_it_writes_has_no_limit() {
+async fn a_client_that_reads_late_and_slowly_while_it_writes_has_no_limit() {
     let ((frontend, _), count) = (start(), 2 * POOL_FULL);
     let (mut reader, mut writer) = tokio::io::split(Client::of(&frontend).stream);
     let text = "e".repeat(BYTES);
     let (commands, reply) = (format!("ECHO {text}\r\n").repeat(count), format!("${BYTES}\r\n{text}\r\n"));
     let read = async {
+        sleep(Duration::from_secs(29)).await;
         let mut received = vec![0; reply.len()];
         for _ in 0..count {
             reader.read_exact(&mut received).await.unwrap();

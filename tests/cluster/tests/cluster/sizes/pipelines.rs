@@ -160,13 +160,12 @@ fn write_whole(address: SocketAddr, commands: &[(&str, &str)], count: usize) -> 
 
 /// The client buffers of the nodes have `buffers_mib`.
 fn long_pipelines(cluster: Cluster, buffers_mib: usize) -> Result<()> {
-    let upstream = NODES.iter().map(|node| cluster.kv(node)).collect::<Result<Vec<_>>>()?;
-    let edge = Edge::start(&cluster, &upstream, "1Mi")?;
+    let edge = Edge::start(&cluster, &[cluster.kv(NODES[0])?], "1Mi")?;
     // Sixteen large values fill a MiB.
     let (large, medium) = ("l".repeat(64 << 10), "m".repeat(8 << 10));
     let (echo_large, echo_medium, probe) =
         (format!("ECHO {large}"), format!("ECHO {medium}"), format!("HEXISTS a {large}"));
-    for address in [cluster.redis(NODES[1])?, edge.redis] {
+    let check = &|address: SocketAddr| -> Result<()> {
         // Twice the buffers, with replies of a quarter of them.
         let count = 32 * buffers_mib;
         assert_eq!(write_whole(address, &[(&probe, "0"), (&echo_medium, &medium)], count)?, 2 * count);
@@ -176,7 +175,14 @@ fn long_pipelines(cluster: Cluster, buffers_mib: usize) -> Result<()> {
         // Both are twice the buffers.
         let ran = write_whole(address, &[(&echo_large, &large)], 32 * buffers_mib)?;
         assert!((4 * buffers_mib..32 * buffers_mib).contains(&ran), "{ran}");
-    }
+        Ok(())
+    };
+    // A refusal takes 30 s, so both clients wait at once, on different nodes.
+    let addresses = [cluster.redis(NODES[1])?, edge.redis];
+    std::thread::scope(|scope| {
+        let threads = addresses.map(|address| scope.spawn(move || check(address)));
+        threads.into_iter().try_for_each(|thread| thread.join().unwrap())
+    })?;
     cluster.finish()
 }
 
