@@ -1,6 +1,8 @@
 """Checks valkey-glide with one address and with all of them, in standalone and in cluster mode."""
 
+import socket
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 from glide_sync import (
@@ -24,6 +26,24 @@ class Modes(unittest.TestCase):
         for count, addresses in enumerate(SELECTIONS * 4, 1):
             client = GlideClient.create(GlideClientConfiguration(addresses))
             self.assertEqual(client.incr("standalone"), count)
+            client.close()
+
+    def test_separate_clients_that_connect_at_once_and_idle(self) -> None:
+        configurations = [GlideClientConfiguration([address]) for address in ADDRESSES]
+        for copies in [1, 1, 1, 4]:
+            with ThreadPoolExecutor(copies * len(ADDRESSES)) as pool:
+                clients = list(pool.map(GlideClient.create, configurations * copies))
+            for client in clients:
+                self.assertEqual(client.set("separate", "1"), "OK")
+                self.assertIsNone(client.try_get_pubsub_message())
+                client.close()
+
+    def test_an_address_that_is_down(self) -> None:
+        closed = self.enterContext(socket.socket())
+        closed.bind(("127.0.0.1", 0))
+        for addresses in [ADDRESSES, ADDRESSES[:1]]:
+            client = GlideClient.create(GlideClientConfiguration([*addresses, NodeAddress(*closed.getsockname())]))
+            self.assertEqual(client.set("down", "1"), "OK")
             client.close()
 
     def test_cluster(self) -> None:

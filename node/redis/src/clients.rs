@@ -33,6 +33,8 @@ pub(crate) struct Details {
     pub(crate) last_command: Option<(&'static str, Instant)>,
     /// Whether it has run a command that libraries do not send while they connect.
     pub(crate) has_left_handshake: bool,
+    /// Whether a reply of its handshake has waited for the client's other connections.
+    pub(crate) was_held: bool,
     pub(crate) database: u8,
     pub(crate) uses_resp3: bool,
     pub(crate) is_tracking: bool,
@@ -40,6 +42,12 @@ pub(crate) struct Details {
     pub(crate) is_relayed: bool,
     /// By [`Topic`](crate::Topic).
     pub(crate) subscriptions: [usize; 3],
+}
+
+impl Details {
+    pub(crate) fn is_glide(&self) -> bool {
+        self.library.starts_with("Glide")
+    }
 }
 
 impl Client {
@@ -117,12 +125,15 @@ impl Clients {
         self.open.lock().get(&id).cloned()
     }
 
-    pub(crate) fn has_handshake(&self, Handshake { ip, library, max_age }: &Handshake) -> bool {
+    pub(crate) fn has_handshake(&self, Handshake { ip, library, min_age, max_age }: &Handshake) -> bool {
         // Ids ascend with time.
         let open = self.open.lock();
         open.values().rev().take_while(|client| client.age() <= *max_age).any(|client| {
             let details = client.details.lock();
-            client.ip() == ip && details.library == *library && !details.has_left_handshake && !details.is_relayed
+            // valkey-glide asks all of its addresses, and rueidis may ask only one.
+            let takes_part = details.was_held || !details.is_glide();
+            let is_connecting = takes_part && !details.has_left_handshake && !details.is_relayed;
+            is_connecting && client.age() >= *min_age && client.ip() == ip && details.library == *library
         })
     }
 

@@ -115,6 +115,13 @@ impl Connection {
         let (mut revocation, mut stalled) = (Revocation::default(), Duration::ZERO);
         loop {
             self.work().await;
+            if let Some(probe) = self.session.probe.take() {
+                // The client would take the probe for the reply to a further command.
+                let input = unconstrained(poll_fn(|context| Poll::Ready(self.poll_read(context)))).await?;
+                if input.is_pending() && self.input.buffer.is_empty() && self.parser.held_bytes() == 0 {
+                    self.session.output.push(&probe.into());
+                }
+            }
             if self.input.has_ended {
                 self.session.abandon_parked();
             }

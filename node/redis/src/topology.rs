@@ -51,6 +51,7 @@ pub struct Inquiry {
 pub struct Handshake {
     pub ip: String,
     pub library: String,
+    pub min_age: Duration,
     pub max_age: Duration,
 }
 

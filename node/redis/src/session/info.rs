@@ -27,9 +27,6 @@ const SECTIONS: [Section; 10] = [
 impl Session {
     pub(super) async fn info(&self, args: &[Bytes]) -> Bytes {
         let wanted: Vec<String> = args.iter().map(|section| keyword(section)).collect();
-        if wanted == ["replication"] && self.poses_as_replica().await {
-            return format!("# Replication\r\n{}", fields(&[("role", &"slave"), ("connected_slaves", &0)])).into();
-        }
         let has = |name: &str| wanted.iter().any(|section| section.eq_ignore_ascii_case(name));
         let (all, default) = (has("all") || has("everything"), wanted.is_empty() || has("default"));
         let selects = |name: &str| all || has(name) || (default && name != "Commandstats");

@@ -57,6 +57,8 @@ pub(crate) struct Session {
     pub(crate) client: Arc<Client>,
     pub(crate) output: Output,
     pub(crate) has_quit: bool,
+    /// To be sent with the latest reply.
+    pub(crate) probe: Option<discovery::Probe>,
     link: Box<dyn Link>,
     gate: Option<Box<dyn Gate>>,
     login: Result<(), Denied>,
@@ -85,6 +87,7 @@ impl Session {
         let output = Output::new(&frontend.pool, Arc::clone(&frontend.statistics));
         Self {
             has_quit: false,
+            probe: None,
             link,
             gate,
             login: Err(Denied(String::new())),
@@ -277,7 +280,7 @@ impl Session {
             Local::Config => self.config_command(&args[0], &args[1..]).await,
             Local::Echo => Ok(Reply::Bulk(args[0].clone())),
             Local::Function => self.function_command(&args[0], &args[1..]).await,
-            Local::Info => Ok(Reply::Verbatim(self.info(args).await)),
+            Local::Info => Ok(Reply::Verbatim(self.info_command(args).await)),
             Local::Ping => self.ping(args),
             Local::Publish => Ok(count(self.publish(std::slice::from_ref(call)).await.iter().sum::<u64>())),
             Local::PubSub => self.pubsub(&args[0], &args[1..]).await,

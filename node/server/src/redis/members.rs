@@ -22,18 +22,20 @@ pub(super) async fn own_ip(bound: SocketAddr, advertised: Option<&str>) -> Optio
 }
 
 pub(super) fn encode_inquiry(Inquiry { master_names, handshake }: Inquiry) -> wire::DescribeListenerRequest {
-    let handshake = handshake.map(|Handshake { ip, library, max_age }| wire::Handshake {
+    let handshake = handshake.map(|Handshake { ip, library, min_age, max_age }| wire::Handshake {
         ip,
         library,
+        min_age_ms: min_age.as_millis() as u64,
         max_age_ms: max_age.as_millis() as u64,
     });
     wire::DescribeListenerRequest { master_names, handshake }
 }
 
 pub(super) fn decode_inquiry(request: wire::DescribeListenerRequest) -> Inquiry {
-    let handshake = request.handshake.map(|wire::Handshake { ip, library, max_age_ms }| Handshake {
+    let handshake = request.handshake.map(|wire::Handshake { ip, library, min_age_ms, max_age_ms }| Handshake {
         ip,
         library,
+        min_age: Duration::from_millis(min_age_ms),
         max_age: Duration::from_millis(max_age_ms),
     });
     Inquiry { master_names: request.master_names, handshake }

@@ -1,5 +1,6 @@
 //! The replies by which clients find a primary.
 
+use std::io::Write;
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ fn clients_with_one_address_or_several_find_one_primary() -> Result<()> {
     let cluster = Cluster::start(Spec::default().paused().redis())?;
     let primary = address(&cluster, until_master(&cluster, &NODES)?)?;
     let masters = |nodes: &[&str]| -> Result<usize> {
-        let replies = handshake(&cluster, nodes, "GlidePy", "INFO REPLICATION")?;
+        let replies = handshake(&cluster, nodes, "GlidePy", "HELLO 3; INFO REPLICATION")?;
         Ok(replies.iter().filter(|reply| reply.contains("role:master")).count())
     };
     // On a busy host, connections that are opened together can arrive far apart.
@@ -68,15 +69,24 @@ fn clients_with_one_address_or_several_find_one_primary() -> Result<()> {
         assert_eq!(masters(&[node])?, 1);
         assert!(handshake(&cluster, &[node], "rueidis", CACHING_SLOTS)?[0].contains("cluster support disabled"));
     }
+    until("rueidis need not ask all of its addresses", || {
+        let mut unasked = plaintext(&cluster, NODES[0])?;
+        unasked.call("CLIENT SETINFO LIB-NAME rueidis")?;
+        let slots = handshake(&cluster, &[NODES[1]], "rueidis", CACHING_SLOTS)?;
+        ensure!(slots[0].starts_with("0 16383 "), "{slots:?}");
+        Ok(())
+    })?;
     let uncached = handshake(&cluster, &NODES, "rueidis", "CLUSTER SLOTS")?;
     assert!(uncached.iter().all(|reply| reply.contains("cluster support disabled")), "{uncached:?}");
-    until("separate clients that connect at once each find a primary", || {
+    until("separate idle clients that connect at once each find a primary", || {
         let connections = NODES.iter().map(|node| plaintext(&cluster, node)).collect::<Result<Vec<_>>>()?;
         let work = &|mut connection: Connection<TcpStream>| -> Result<_> {
-            let role = connection.pipeline("CLIENT SETINFO LIB-NAME GlideJS; INFO REPLICATION")?.remove(1);
+            let role = connection.pipeline("HELLO 3; CLIENT SETINFO LIB-NAME GlideJS; INFO REPLICATION")?.remove(2);
             ensure!(role.contains("role:master"), "{role}");
-            std::thread::sleep(Duration::from_millis(100));
-            connection.call("PING")?;
+            connection.0.set_read_timeout(Some(Duration::from_secs(1)))?;
+            if connection.receive().is_ok_and(|push| push.contains("Subscribe")) {
+                connection.call("UNSUBSCRIBE")?;
+            }
             Ok(connection)
         };
         std::thread::scope(|scope| {
@@ -85,8 +95,32 @@ fn clients_with_one_address_or_several_find_one_primary() -> Result<()> {
             threads.into_iter().map(|thread| thread.join().unwrap()).collect::<Result<Vec<_>>>().map(drop)
         })
     })?;
-    let others = handshake(&cluster, &NODES, "redis-py", "INFO REPLICATION")?;
-    assert!(others.iter().all(|reply| reply.contains("role:master")), "{others:?}");
+    // valkey-glide gets no probe in RESP2, or once it sends further commands.
+    for (library, commands) in [
+        ("redis-py", "INFO REPLICATION"),
+        ("GlideGo", "INFO REPLICATION"),
+        ("GlideGo", "HELLO 3; PING; INFO REPLICATION"),
+    ] {
+        let roles = handshake(&cluster, &NODES, library, commands)?;
+        assert!(roles.iter().all(|reply| reply.contains("role:master")), "{roles:?}");
+    }
+    // The second command arrives while the reply to the first is held, unless the host is busy.
+    until("no probe precedes the reply to a further command", || {
+        let mut busy = NODES.iter().map(|node| plaintext(&cluster, node)).collect::<Result<Vec<_>>>()?;
+        for connection in &mut busy {
+            connection.0.set_nodelay(true)?;
+            connection.pipeline("HELLO 3; CLIENT SETINFO LIB-NAME GlideJava")?;
+        }
+        for command in ["INFO REPLICATION\r\n", "PING\r\n"] {
+            busy.iter_mut().try_for_each(|connection| connection.0.write_all(command.as_bytes()))?;
+            std::thread::sleep(Duration::from_millis(30));
+        }
+        for connection in &mut busy {
+            let replies = [connection.receive()?, connection.receive()?];
+            ensure!(replies[0].contains("role:master") && replies[1] == "PONG", "{replies:?}");
+        }
+        Ok(())
+    })?;
     cluster.finish()
 }
 
