@@ -387,7 +387,7 @@ impl<'a> Evictor<'a> {
         while let Some(part) = rest {
             let survey = Box::pin(ranges.survey_with(Consistency::Follower, &replica.resident, range, &part, now_ms));
             let survey = survey.await.map_err(EvictionError::Read)?;
-            Box::pin(self.node.store.reclaim(survey.orphans)).await.map_err(EvictionError::Delete)?;
+            Box::pin(self.node.store.reclaim_orphans(survey.orphans)).await.map_err(EvictionError::Delete)?;
             rest = survey.unread.map(|key| range.from_key(&key));
         }
         Ok(())
