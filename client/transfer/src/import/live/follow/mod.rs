@@ -1,7 +1,7 @@
 //! `import --follow`: the cluster as a replica of a Redis server, until an interrupt.
 //!
-//! The [`link`] receives a snapshot, and spools the later writes in a [`backlog`]. The [`snapshot`] is loaded like an RDB file. Each
-//! write is then [translated](translate), staged in the [`mirror`], and applied by a [`lane`] through the Redis port. Whenever the
+//! The `link` receives a snapshot, and spools the later writes in a `backlog`. The `snapshot` is loaded like an RDB file. Each
+//! write is then translated, staged in the `mirror`, and applied by a `lane` through the Redis port. Whenever the
 //! stream cannot make the cluster right, a new snapshot does.
 
 mod backlog;
