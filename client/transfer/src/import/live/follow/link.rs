@@ -216,8 +216,9 @@ async fn acknowledge(mut output: impl AsyncWrite + Unpin, mut applied: watch::Re
     loop {
         let offset = *applied.borrow_and_update();
         send(&mut output, cmd("REPLCONF").arg(("ACK", offset))).await?;
-        if let Ok(Err(closed)) = timeout(ACK_INTERVAL, applied.changed()).await {
-            return Err(Error::Link(io::Error::other(closed)));
+        if let Ok(Err(_)) = timeout(ACK_INTERVAL, applied.changed()).await {
+            // The feed is gone, and has aborted this task.
+            return std::future::pending().await;
         }
     }
 }
