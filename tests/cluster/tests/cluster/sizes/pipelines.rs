@@ -164,7 +164,7 @@ fn long_pipelines(cluster: Cluster, buffers_mib: usize) -> Result<()> {
     // Sixteen large values fill a MiB.
     let (large, medium) = ("l".repeat(64 << 10), "m".repeat(8 << 10));
     let (echo_large, echo_medium, probe) =
-        (format!("ECHO {large}"), format!("ECHO {medium}"), format!("HEXISTS a {large}"));
+        (format!("ECHO {large}"), format!("ECHO {medium}"), format!("HEXISTS absent {large}"));
     let check = &|address: SocketAddr| -> Result<()> {
         // Twice the buffers, with replies of a quarter of them.
         let count = 32 * buffers_mib;
