@@ -1,7 +1,7 @@
 //! A cluster as a cache. `EVICTION_TIER_MIB` sets the size of the slowest tier in the largest test.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use rand_chacha::{ChaCha8Rng, rand_core::SeedableRng};
 use redis::{Connection, cmd};
 use serde_json::json;
 use thermocline_harness::{CLUSTER, Cluster, NODES, Spec, Valkey, until};
-use thermocline_proto::v1::{self, transfer_client::TransferClient};
+use thermocline_proto::v1::{self, prefixes_client::PrefixesClient, transfer_client::TransferClient};
 use tokio::runtime::Runtime;
 
 use crate::transfer::command;
@@ -81,13 +81,15 @@ fn count_present(redis: &mut Connection, group: &str, numbers: Range<u64>) -> Re
 /// Writes as fast as the cluster allows, through two connections to each node.
 fn flood(cluster: &Cluster, nodes: &[&str], group: &str, numbers: Range<u64>) -> Result<()> {
     let connections = nodes.iter().chain(nodes).map(|node| cluster.connect(node)).collect::<Result<Vec<_>>>()?;
-    let writers = connections.len();
+    // Shared, so that a higher number is a newer key even if one writer is faster.
+    let (next, end) = (&AtomicU64::new(numbers.start), numbers.end);
     thread::scope(|scope| {
-        let spawn = |(writer, mut redis): (usize, Connection)| {
-            let mut own = numbers.clone().skip(writer).step_by(writers);
+        let spawn = |mut redis: Connection| {
+            let mut own =
+                std::iter::from_fn(move || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|number| *number < end));
             scope.spawn(move || own.try_for_each(|number| write(&mut redis, &key(group, number), number)))
         };
-        let threads: Vec<_> = connections.into_iter().enumerate().map(spawn).collect();
+        let threads: Vec<_> = connections.into_iter().map(spawn).collect();
         threads.into_iter().try_for_each(|thread| thread.join().unwrap())
     })
 }
@@ -225,7 +227,19 @@ fn filled_by_a_move(read_keys: u64, filled: u64) -> Result<(Cluster, String)> {
     cluster.move_shard("m")?;
     cluster.transfer_leadership("a", second)?;
     cluster.transfer_leadership("z", third)?;
-    thread::sleep(Duration::from_secs(3));
+    // A replica has left the node above, which defers its eviction for a while.
+    let (runtime, mut deferred_at) = (Runtime::new()?, Instant::now());
+    until("the node has been free to evict for five seconds", || {
+        let report = runtime.block_on(async {
+            let mut client = PrefixesClient::new(cluster.channel(cluster.admin(full)?)?);
+            anyhow::Ok(client.get_report(v1::GetPrefixReportRequest {}).await?.into_inner())
+        })?;
+        if report.eviction.is_none_or(|eviction| eviction.deferred) {
+            deferred_at = Instant::now();
+        }
+        ensure!(deferred_at.elapsed() > Duration::from_secs(5), "{:?}", report.eviction);
+        Ok(())
+    })?;
     let used = cluster.metric(full, "thermocline_tier_size_bytes{tier=\"hot\"}")?;
     ensure!(used as u64 >= (read_keys + filled) * KEY_BYTES as u64, "the node has only {used} bytes");
     assert_eq!(cluster.total(EVICTED)?, 0.0);
