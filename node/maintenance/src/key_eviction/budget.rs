@@ -87,7 +87,8 @@ impl Credit {
         self.excess = self.excess.saturating_sub(bytes);
     }
 
-    /// The bytes to evict now. Writers that wait for room cannot earn credit, so they get it in advance.
+    /// The bytes to evict now. Writers that wait for room cannot earn credit, so they get it in advance. On a node that
+    /// an arrival has nearly filled, they get it only if nothing else lets them go on.
     pub(super) fn step(&mut self, fill: &Fill, writers_wait: bool) -> Option<u64> {
         if self.excess == 0 {
             return None;
@@ -95,7 +96,8 @@ impl Credit {
         let above_floor = |stored_bytes: u64| uncompressed(fill, stored_bytes.saturating_sub(self.floor));
         let step = part(fill, STEP_SHARE).min(MAX_STEP_BYTES).min(above_floor(write_limit(fill, self.floor)));
         let allowed = step.min(above_floor(fill.used_bytes));
-        if writers_wait {
+        let is_blocked = room(fill, self.floor, true) == 0 && self.bytes <= step / 2;
+        if writers_wait && (is_blocked || self.floor <= level(fill, NEARLY_FULL)) {
             self.bytes = self.bytes.max(allowed);
         }
         Some(self.bytes.min(allowed)).filter(|bytes| *bytes > step / 2)
@@ -142,6 +144,13 @@ mod tests {
                 assert_eq!(step_at(credit, fill(used, written + added), None, true), None);
             }
         }
+    }
+
+    #[test]
+    fn growth_without_writes_above_an_arrival_displaces_keys_only_if_it_blocks_writers() {
+        let credit = &mut Credit::default();
+        credit.earn(&fill(900, 0), Some(Arrival::Replica));
+        assert_eq!([930, 940].map(|used| step_at(credit, fill(used, 0), None, true)), [None, Some(80)]);
     }
 
     #[test]
