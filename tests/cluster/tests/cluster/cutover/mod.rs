@@ -127,7 +127,7 @@ fn fields_that_have_expired_and_are_not_reclaimed_do_not_return() -> Result<()> 
     run(&mut source, &["DEBUG SET-ACTIVE-EXPIRE 0", "SELECT 1"])?;
     let mut follower = Follower::start(&cluster, &url, &[])?;
     follower.catch_up(&mut source)?;
-    for key in ["h", "persisted", "extended"] {
+    for key in ["h", "refilled", "hollow", "persisted", "extended"] {
         run(
             &mut source,
             &[&format!("HSETEX {key} EX 900 FIELDS 1 f1 5"), &format!("HSETEX {key} PX 50 FIELDS 1 f0 5")],
@@ -139,6 +139,9 @@ fn fields_that_have_expired_and_are_not_reclaimed_do_not_return() -> Result<()> 
         "COPY h sum|HPERSIST sum FIELDS 1 f1|HINCRBY sum f0 1|RENAME sum renamed",
         "COPY h emptied|HDEL emptied f1",
         "COPY h string|HDEL string f1|SETNX string 1",
+        "EXPIRE refilled 900|HDEL refilled f0 f1|HSET refilled f2 1",
+        "HSET replaced f3 1|HDEL hollow f0 f1|COPY hollow replaced REPLACE|HSET replaced f2 1|DEL hollow",
+        "RPUSH names h|SORT names BY nosort GET *->f0 STORE sorted",
         "HPERSIST persisted FIELDS 2 f0 f1",
         "HEXPIRE extended 2000 GT FIELDS 2 f0 f1|COPY extended copy DB 2",
     ] {

@@ -40,6 +40,8 @@ pub(super) enum Doubt {
     Value,
     ExpiredFields,
     ExpiredAmong(Vec<Bytes>),
+    /// The key's own deadline, if a deletion has skipped one of these fields as expired. The key then outlives its last live field.
+    DeadlineKeptBy(Vec<Bytes>),
 }
 
 pub(super) struct Deadlines {
@@ -137,6 +139,14 @@ impl Deadlines {
             Doubt::ExpiredAmong(fields) => fields.iter().try_for_each(|field| {
                 if self.of_field(key, field)?.is_some_and(|at_ms| at_ms <= latest_ms) {
                     self.table.change(INSERT, primary_key(key, Some(field)))?;
+                }
+                Ok(())
+            }),
+            Doubt::DeadlineKeptBy(fields) => fields.iter().try_for_each(|field| {
+                if self.of_field(key, field)?.is_some_and(|at_ms| at_ms <= latest_ms) {
+                    let sql = "REPLACE INTO doubts SELECT db, name, is_key, field FROM deadlines
+                        WHERE (db, name, is_key, field) = (?, ?, ?, ?)";
+                    self.table.change(sql, primary_key(key, None))?;
                 }
                 Ok(())
             }),

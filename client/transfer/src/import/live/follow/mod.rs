@@ -241,8 +241,7 @@ impl Follow {
             for command in &commands {
                 let steps = translate(&self.mirror.scope, command, now_ms)?;
                 self.writes += u64::from(!steps.is_empty());
-                self.updates +=
-                    u64::from(!steps.iter().all(|step| matches!(step, Step::Delete(_) | Step::DeleteFields(..))));
+                self.updates += u64::from(!steps.iter().all(Step::may_be_expiry));
                 transaction.extend(steps);
             }
             self.mirror.stage(transaction).await?;

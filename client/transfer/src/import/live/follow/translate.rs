@@ -52,6 +52,13 @@ pub(super) enum Step {
     Resync(&'static str),
 }
 
+impl Step {
+    /// Whether a source without writers can cause it.
+    pub(super) const fn may_be_expiry(&self) -> bool {
+        matches!(self, Self::Delete(_) | Self::DeleteFields(..) | Self::Doubt(..))
+    }
+}
+
 /// Selects the fields of `HEXPIRE` and its relatives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Condition {
@@ -164,7 +171,9 @@ fn relocate(scope: &Scope, name: &str, database: u64, args: &[Bytes]) -> Steps {
     };
     // Valkey does not copy the fields that have expired.
     let last = if name == "copy" { Step::Doubt(to.clone(), Doubt::ExpiredFields) } else { Step::Delete(from.clone()) };
-    Ok(vec![Step::Run(write), Step::Inherit { from, to }, last])
+    // The cluster may lack a hash of which the source has only expired fields.
+    let first = (name == "copy").then(|| Step::Delete(to.clone()));
+    Ok(first.into_iter().chain([Step::Run(write), Step::Inherit { from, to }, last]).collect())
 }
 
 /// Translates the commands that stay within one database.
@@ -215,7 +224,7 @@ impl Translator<'_> {
                 self.combine_bits(operator, keys)
             }
             ("zunionstore" | "zinterstore", [_, _, ..]) => self.combine_sorted_sets(name, words),
-            ("sort", _) => self.run(name, self.with_prefixed_patterns(words)?),
+            ("sort", _) => self.sort(words),
             _ => self.run(name, words.to_vec()),
         }
     }
@@ -308,22 +317,29 @@ impl Translator<'_> {
 
     fn delete_fields(&self, name: &Bytes, fields: &[Bytes]) -> Steps {
         let key = self.key(name)?;
-        Ok(parts(fields, 1).into_iter().map(|part| Step::DeleteFields(key.clone(), part.to_vec())).collect())
+        let doubt = (fields.len() > 1).then(|| Step::Doubt(key.clone(), Doubt::DeadlineKeptBy(fields.to_vec())));
+        let deletions = parts(fields, 1).into_iter().map(|part| Step::DeleteFields(key.clone(), part.to_vec()));
+        Ok(doubt.into_iter().chain(deletions).collect())
     }
 
-    fn with_prefixed_patterns(&self, words: &[Bytes]) -> Result<Vec<Bytes>, &'static str> {
-        let (mut words, mut at) = (words.to_vec(), 2);
+    /// Prefixes the patterns. The result is in doubt if they name fields, which may have expired.
+    fn sort(&self, words: &[Bytes]) -> Steps {
+        let (mut words, mut at, mut reads_fields, mut destination) = (words.to_vec(), 2, false, None);
         while let Some([option, argument]) = words.get_mut(at..at + 2) {
             let is_pattern = is(option, "by") || is(option, "get");
             if is_pattern && argument.contains(&b'*') {
                 if self.scope.prefix.contains(&b'*') {
                     return Err("its patterns cannot name keys whose prefix contains *");
                 }
+                reads_fields |= argument.windows(2).any(|pair| pair == b"->");
                 *argument = self.scope.name(argument)?;
+            } else if is(option, "store") {
+                destination = Some(self.key(argument)?);
             }
             at += if is_pattern || is(option, "store") { 2 } else { 1 };
         }
-        Ok(words)
+        let doubt = destination.filter(|_| reads_fields).map(|key| Step::Doubt(key, Doubt::Value));
+        Ok(self.run("sort", words)?.into_iter().chain(doubt).collect())
     }
 }
 

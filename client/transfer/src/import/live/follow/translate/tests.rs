@@ -48,7 +48,7 @@ fn deadlines_become_steps_and_conditions_are_dropped() {
         ("HPEXPIREAT h 9 GT FIELDS 1 a", "expire 0/p:h a 9 None"),
         ("HPEXPIREAT h 9 GT FIELDS 2 a b", "doubt 0/p:h; expire 0/p:h a,b 9 Some(Gt)"),
         ("HPEXPIREAT h 9 XX LT FIELDS 2 a b", "doubt 0/p:h; expire 0/p:h a,b 9 Some(XxLt)"),
-        ("HGETDEL h FIELDS 2 a b", "delete 0/p:h a,b"),
+        ("HGETDEL h FIELDS 2 a b", "doubt 0/p:h; delete 0/p:h a,b"),
     ] {
         assert_eq!(translated(&scope(None), 0, line), expected);
     }
@@ -74,15 +74,25 @@ fn the_commands_of_redis_8_become_those_of_the_cluster() {
 }
 
 #[test]
+fn only_deletions_may_come_from_an_idle_source() {
+    for (line, expected) in
+        [("UNLINK k", true), ("HDEL h a b", true), ("HPERSIST h FIELDS 2 a b", false), ("COPY a b", false)]
+    {
+        let steps = translate(&scope(None), &Command { database: 0, words: words(line) }, NOW_MS).unwrap();
+        assert_eq!(steps.iter().all(Step::may_be_expiry), expected, "{line}");
+    }
+}
+
+#[test]
 fn only_keys_get_the_prefix() {
     for (line, expected) in [
         ("MSET a a b b", "2/MSET p:a a p:b b"),
         ("ZUNIONSTORE z 2 a b WEIGHTS 2 3", "2/ZUNIONSTORE p:z 2 p:a p:b WEIGHTS 2 3"),
         ("XGROUP CREATE s s 0", "2/XGROUP CREATE p:s s 0"),
-        ("SORT l BY w* GET # GET h*->f STORE get", "2/SORT p:l BY p:w* GET # GET p:h*->f STORE p:get"),
+        ("SORT l BY w* GET # GET h*->f STORE get", "2/SORT p:l BY p:w* GET # GET p:h*->f STORE p:get; doubt 2/p:get"),
         ("RENAMENX a b", "2/RENAME p:a p:b; inherit 2/p:a 2/p:b; delete 2/p:a"),
         ("RENAME a a", ""),
-        ("COPY a b DB 3", "2/COPY p:a p:b DB 3 REPLACE; inherit 2/p:a 3/p:b; doubt 3/p:b"),
+        ("COPY a b DB 3", "delete 3/p:b; 2/COPY p:a p:b DB 3 REPLACE; inherit 2/p:a 3/p:b; doubt 3/p:b"),
         ("XADD s MINID = 5-0 LIMIT 10 6-0 limit 1", "2/XADD p:s MINID = 5-0 6-0 limit 1"),
         ("XTRIM s MAXLEN = 0 LIMIT 1000", "2/XTRIM p:s MAXLEN = 0"),
         ("REPLCONF GETACK *", ""),
