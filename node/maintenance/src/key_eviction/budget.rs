@@ -48,8 +48,10 @@ pub(super) fn room(fill: &Fill, floor: u64, can_evict: bool) -> u64 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arrival {
     Replica,
-    /// Its records count as written bytes.
-    Restore,
+    /// A restore has begun or ended. Its records count as written bytes, so those of an ended one are measured.
+    Restore {
+        stored_bytes: u64,
+    },
 }
 
 /// The bytes that clients have written and no eviction has matched. Only they may displace keys.
@@ -75,7 +77,12 @@ impl Credit {
         self.written_bytes = fill.written_bytes;
         self.floor = self.floor.min(fill.used_bytes);
         if let Some(arrival) = arrival {
-            let of_clients = if arrival == Arrival::Replica { self.excess + new } else { 0 };
+            let of_clients = match arrival {
+                Arrival::Replica => self.excess + new,
+                Arrival::Restore { stored_bytes } => {
+                    (self.excess + new).saturating_sub(new.max(uncompressed(fill, stored_bytes)))
+                }
+            };
             self.bytes = self.bytes.min(of_clients);
             self.floor = fill.used_bytes.saturating_sub((of_clients as f64 / fill.compression_ratio) as u64);
         }
@@ -133,7 +140,7 @@ mod tests {
 
     #[test]
     fn after_an_arrival_of_any_size_writers_have_room_and_displace_only_their_own_bytes() {
-        for (arrival, written) in [(Arrival::Replica, 1400), (Arrival::Restore, 1900)] {
+        for (arrival, written) in [(Arrival::Replica, 1400), (Arrival::Restore { stored_bytes: 0 }, 1900)] {
             for (used, expected_room) in [(850, 70), (910, 35), (960, 10), (1050, 10)] {
                 let credit = &mut Credit::default();
                 credit.earn(&fill(700, 1400), None);
@@ -144,6 +151,15 @@ mod tests {
                 assert_eq!(step_at(credit, fill(used, written + added), None, true), None);
             }
         }
+    }
+
+    #[test]
+    fn what_clients_have_written_during_a_restore_displaces_keys_after_it() {
+        let credit = &mut Credit::default();
+        credit.earn(&fill(850, 2000), None);
+        credit.earn(&fill(980, 2260), None);
+        let step = step_at(credit, fill(980, 2260), Some(Arrival::Restore { stored_bytes: 30 }), false);
+        assert_eq!((credit.floor(), step), (830, Some(180)));
     }
 
     #[test]

@@ -13,6 +13,7 @@ use thermocline_engine::{Engine, EngineError, Fill, KeyRange, chain};
 use thermocline_kv::KvError;
 use thermocline_kv::prefixes::PrefixMap;
 use thermocline_kv::range::Candidate;
+use thermocline_kv::restore_fence::stored_ranges;
 use thermocline_shard::host::{Consistency, ReadError};
 use thermocline_shard::{ReplicaId, Role};
 use thermocline_structures::elements_end;
@@ -57,6 +58,8 @@ enum EvictionError {
     CatchUp(#[source] ReadError),
     #[error("cannot free the space of dead records")]
     Reclaim(#[source] EngineError),
+    #[error("cannot measure the restored keys")]
+    Measure(#[source] EngineError),
     #[error("a blocking task has failed")]
     Task(#[from] JoinError),
 }
@@ -68,16 +71,20 @@ struct Layout {
     /// Each data replica, and whether it is installed.
     replicas: BTreeSet<(ReplicaId, bool)>,
     restores_revision: u64,
+    /// The keys of the unfinished restores.
+    restoring: Vec<KeyRange>,
 }
 
 impl Layout {
     /// A replica's records take space before it is reported as installed. A split counts too, but adds nothing.
-    fn arrival_since(&self, earlier: &Self) -> Option<Arrival> {
+    fn arrival_since(&self, earlier: &Self, engine: &Engine) -> Result<Option<Arrival>> {
         if self.restores_revision != earlier.restores_revision {
-            return Some(Arrival::Restore);
+            let restored = earlier.restoring.iter().filter(|range| !self.restoring.contains(range));
+            let sizes = restored.map(|range| engine.stored_bytes(range).map_err(EvictionError::Measure));
+            return Ok(Some(Arrival::Restore { stored_bytes: sizes.sum::<Result<_>>()? }));
         }
         let is_settled = |one @ (_, is_installed): &(ReplicaId, bool)| *is_installed && earlier.replicas.contains(one);
-        (!self.replicas.iter().all(is_settled)).then_some(Arrival::Replica)
+        Ok((!self.replicas.iter().all(is_settled)).then_some(Arrival::Replica))
     }
 }
 
@@ -187,7 +194,8 @@ impl<'a> Evictor<'a> {
         let earlier = self.layout.replace(self.current_layout());
         let fill = self.node.blocking(Engine::fill).await?;
         let (layout, is_active) = (self.current_layout(), self.node.is_active());
-        self.credit.earn(&fill, earlier.and_then(|earlier| layout.arrival_since(&earlier)));
+        let arrival = move |engine: &Engine| earlier.map_or(Ok(None), |earlier| layout.arrival_since(&earlier, engine));
+        self.credit.earn(&fill, self.node.blocking(arrival).await??);
         self.node.state.lock().floor = self.credit.floor();
         let writers_wait = self.writers_wait();
         let Some(bytes) = is_active.then(|| self.credit.step(&fill, writers_wait)).flatten() else {
@@ -210,8 +218,10 @@ impl<'a> Evictor<'a> {
                 let view = resident.view();
                 (resident.replica().id(), view.descriptor.is_some() && !view.awaits_snapshot)
             });
-        let restores_revision = cluster.book.restores().map_or(0, |restores| restores.revision);
-        Layout { replicas: replicas.collect(), restores_revision }
+        let unfinished = cluster.book.restores().unwrap_or_default();
+        let restoring =
+            unfinished.restores.into_iter().flat_map(|restore| stored_ranges(&restore.keys.unwrap_or_default()));
+        Layout { replicas: replicas.collect(), restores_revision: unfinished.revision, restoring: restoring.collect() }
     }
 
     /// Frees the space of the last step. Returns whether that was complete.
