@@ -253,11 +253,14 @@ impl<'a> Evictor<'a> {
         pass: impl FnOnce(&Engine) -> std::result::Result<T, EngineError> + Send + 'static,
     ) -> Result<T> {
         let (sequence_number, started) = (self.node.engine().sequence_number(), Instant::now());
+        let mut has_expired = false;
         while self.node.blocking(move |engine| engine.has_snapshot_before(sequence_number)).await? {
             if started.elapsed() > DETACH_AFTER {
                 self.node.blocking(Engine::detach_snapshots).await?;
             }
-            if started.elapsed() > EXPIRE_AFTER && self.writers_wait() {
+            // Once is enough: a later snapshot does not block this pass.
+            if !has_expired && started.elapsed() > EXPIRE_AFTER && self.writers_wait() {
+                has_expired = true;
                 self.node.blocking(Engine::expire_undetachable_snapshots).await?;
             }
             sleep(SNAPSHOT_POLL).await;
