@@ -141,7 +141,7 @@ fn fields_that_have_expired_and_are_not_reclaimed_do_not_return() -> Result<()> 
         "COPY h string|HDEL string f1|SETNX string 1",
         "EXPIRE refilled 900|HDEL refilled f0 f1|HSET refilled f2 1",
         "HSET replaced f3 1|HDEL hollow f0 f1|COPY hollow replaced REPLACE|HSET replaced f2 1|DEL hollow",
-        "RPUSH names h|SORT names BY nosort GET *->f0 STORE sorted",
+        "RPUSH names h h|SORT names BY nosort GET *->f0 STORE sorted|LMOVE sorted moved LEFT LEFT",
         "HPERSIST persisted FIELDS 2 f0 f1",
         "HEXPIRE extended 2000 GT FIELDS 2 f0 f1|COPY extended copy DB 2",
     ] {

@@ -153,6 +153,17 @@ impl Deadlines {
         }
     }
 
+    /// Puts all keys of a write in doubt if the value of one is.
+    pub(super) fn spread_doubt(&mut self, keys: &[Key]) -> Result<()> {
+        let sql = "SELECT count(*) FROM doubts WHERE (db, name, is_key, field) = (?, ?, ?, ?)";
+        for key in keys {
+            if self.table.value(sql, primary_key(key, None))? {
+                return keys.iter().try_for_each(|key| self.doubt(key, Doubt::Value, 0));
+            }
+        }
+        Ok(())
+    }
+
     /// Any key of which a part is in doubt.
     pub(super) fn doubted_key(&self) -> Result<Option<Key>> {
         Ok(self.table.rows("SELECT db, name FROM doubts LIMIT 1", (), key_of)?.pop())

@@ -114,7 +114,11 @@ impl Mirror {
     /// A key that is new to the source must be new to the cluster too, or the command would have another result there.
     fn stage_write(&mut self, write: Write) -> Result<()> {
         self.resyncs_on_failure |= write.is_script();
-        for key in write.keys() {
+        let keys = write.keys();
+        if keys.len() > 1 {
+            self.ledger.lock().deadlines.spread_doubt(&keys)?;
+        }
+        for key in keys {
             if self.ledger.lock().imported.add(&key)? {
                 self.staged.push(Write::on(&key, "DEL", []).purpose(Purpose::Replace));
             }
