@@ -360,6 +360,18 @@ fn an_import_starts_a_collection_over_that_the_cluster_loses_between_two_pages()
     cluster.finish()
 }
 
+#[suite::slow]
+#[test]
+fn a_cache_refuses_to_follow_a_server() -> Result<()> {
+    let (valkey, cluster) = (Valkey::start()?, Cluster::start(spec("AllKeys", 16, 24).single_node())?);
+    until_policy(&cluster, &NODES[..1], "allkeys-lfu")?;
+    let output =
+        cluster.thermoctl(&["import", "--follow", "--from", &format!("redis://{}", valkey.address)]).output()?;
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8([output.stdout, output.stderr].concat())?.contains("spec.eviction"));
+    cluster.finish()
+}
+
 #[suite::long]
 #[test]
 fn an_open_export_does_not_stop_eviction_and_keeps_its_keys() -> Result<()> {

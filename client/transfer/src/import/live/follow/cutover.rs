@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
-    Follow,
+    Follow, check_no_eviction,
     error::{Error, Result},
     link::Feed,
     monitor::Phase,
@@ -93,6 +93,8 @@ impl Follow {
                 differences.push(format!("the cluster has keys that the source lacks: {others}, such as {example}"));
             }
         }
+        let memory: String = self.mirror.port.request(0, &["INFO".into(), "memory".into()]).await?;
+        differences.extend(check_no_eviction(&memory).err());
         // The last check that no hold has run out.
         self.mirror.next_review_ms = 0;
         self.mirror.review().await?;

@@ -109,7 +109,9 @@ impl Follow {
         let (source, target) = (from.connect(timeout).await?, connect_to_any(&to, timeout).await?);
         let asked_ms = (import.clock)() as i64;
         let source_info = source.info().await.map_err(|failure| cannot_follow(&failure))?;
-        check_servers(&source_info, &target.info().await?)?;
+        let target_info = target.info().await?;
+        check_servers(&source_info, &target_info)?;
+        check_no_eviction(&target_info).map_err(TransferError::Usage)?;
         let inventory = Inventory::parse(&source_info);
         let is_cluster_node = inventory.as_ref().is_some_and(|inventory| inventory.is_cluster_node);
         if is_cluster_node && deletes_extra {
@@ -259,6 +261,18 @@ fn cannot_follow(cause: &dyn std::error::Error) -> TransferError {
         "{cause}; --follow needs the commands PSYNC, REPLCONF and INFO, which managed services often deny. Instead, stop the \
          source's writers, and import without --follow, or import an RDB file"
     ))
+}
+
+/// A later write would create an evicted key again, with only a part of its value.
+fn check_no_eviction(target_info: &str) -> Result<(), String> {
+    if target_info
+        .lines()
+        .filter_map(|line| line.strip_prefix("maxmemory_policy:"))
+        .all(|policy| policy == "noeviction")
+    {
+        return Ok(());
+    }
+    Err("--follow needs a cluster that evicts no keys; set spec.eviction after the cutover".to_owned())
 }
 
 async fn connect_to_any(servers: &[Server], timeout: Duration) -> Result<Connection, TransferError> {
