@@ -1,4 +1,4 @@
-//! `docs/internals/format.md` as bytes: what is written there of JSON files, keys of `meta`, marks and hashes is what the code writes.
+//! Compares the JSON files, keys of `meta`, marks and hashes that the code writes with fixed bytes.
 //! Data keys, records, heat digests and the log store have such tests beside their source.
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! The bytes on disk: data keys, records, the keys of `meta`. Written down byte by byte in `docs/internals/format.md`.
+//! The bytes on disk: data keys, records, the keys of `meta`. See also `docs/internals/format.md`.
 
 pub(crate) mod attributes;
 pub(crate) mod keys;

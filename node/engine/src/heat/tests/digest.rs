@@ -26,7 +26,7 @@ fn close(a: f64, b: f64) -> bool {
     (a - b).abs() <= 1e-9 * a.abs().max(b.abs())
 }
 
-/// `docs/internals/format.md`, byte by byte.
+/// The stored format, byte by byte.
 #[test]
 fn a_digest_is_written_as_documented() {
     let millis = std::time::Duration::from_millis;
