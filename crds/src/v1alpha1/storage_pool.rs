@@ -191,8 +191,8 @@ impl Resources {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceLimits {
-    /// Memory limit of each node, at least `64Mi`. Caches and write buffers are scaled to fit it. Defaults to the
-    /// node's cgroup limit, or to the host's memory.
+    /// Memory limit of each node. Under `256Mi` the pool is `Degraded`, and under `64Mi` it is refused. Caches and write
+    /// buffers are scaled to fit it. Defaults to the node's cgroup limit, or to the host's memory.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::quantity::optional_text")]
     #[schemars(schema_with = "byte_size")]
     #[x_kube(validation = at_least(LEAST_MEMORY))]

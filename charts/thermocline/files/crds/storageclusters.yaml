@@ -79,8 +79,8 @@ spec:
                         properties:
                           memory:
                             description: |-
-                              Memory limit of each node, at least `64Mi`. Caches and write buffers are scaled to fit it. Defaults to the
-                              node's cgroup limit, or to the host's memory.
+                              Memory limit of each node. Under `256Mi` the pool is `Degraded`, and under `64Mi` it is refused. Caches and write
+                              buffers are scaled to fit it. Defaults to the node's cgroup limit, or to the host's memory.
                             pattern: ^\+?(0*[1-9][0-9]*(\.[0-9]*)?|0*\.0*[1-9][0-9]*)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
