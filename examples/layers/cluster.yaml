@@ -4,7 +4,7 @@ kind: StorageCluster
 metadata:
   name: demo
 spec:
-  version: 0.2.0
+  version: 0.3.0
 ---
 apiVersion: thermocline.dev/v1alpha1
 kind: StorageTier

@@ -17,7 +17,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: load
-          image: thermocline/thermocline:0.2.0
+          image: thermocline/thermocline:0.3.0
           command: [/bin/thermoctl, --endpoints, demo-nodes]
           args: [bench, hotspot, --records=20000, --value-size=1000, --rate=1000, --duration=3m, --keep]
           resources:

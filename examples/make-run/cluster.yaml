@@ -4,4 +4,4 @@ kind: StorageCluster
 metadata:
   name: demo
 spec:
-  version: 0.2.0
+  version: 0.3.0

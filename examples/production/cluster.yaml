@@ -6,7 +6,7 @@ kind: StorageCluster
 metadata:
   name: prod
 spec:
-  version: 0.2.0
+  version: 0.3.0
   tls:
     # The operator, the Active nodes, edges and validators each get their own certificate. To use your own CA, set mode: Secret and
     # roleSecrets (docs/operations/security.md).

@@ -5,7 +5,7 @@ kind: StorageCluster
 metadata:
   name: demo
 spec:
-  version: 0.2.0
+  version: 0.3.0
   listeners:
     # The Redis protocol, on every node. Remove `listeners` to turn it off.
     redis: 6379

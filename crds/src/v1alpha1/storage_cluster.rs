@@ -34,7 +34,7 @@ use crate::schema::count;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct StorageClusterSpec {
-    /// Thermocline version that the nodes run, such as `0.1.0`.
+    /// Thermocline version that the nodes run, such as `0.3.0`.
     #[schemars(regex(pattern = r"^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-[0-9A-Za-z.-]{1,32})?$"))]
     pub version: String,
     /// Container image of the nodes. Defaults to the operator's node image for `version`.

@@ -406,7 +406,7 @@ spec:
                 - PreferClose
                 type: string
               version:
-                description: Thermocline version that the nodes run, such as `0.1.0`.
+                description: Thermocline version that the nodes run, such as `0.3.0`.
                 pattern: ^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-[0-9A-Za-z.-]{1,32})?$
                 type: string
             required:
