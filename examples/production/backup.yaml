@@ -1,4 +1,5 @@
-# Nightly backups to S3 (docs/operations/backup.md). Set your bucket and its region, and create the Secret:
+# Nightly backups to S3, and every change between them (docs/operations/backup.md).
+# Set your bucket and its region, and create the Secret:
 #
 #   kubectl create secret generic backup-credentials \
 #     --from-literal=AWS_ACCESS_KEY_ID=... --from-literal=AWS_SECRET_ACCESS_KEY=...
@@ -9,6 +10,7 @@ metadata:
 spec:
   cluster: prod
   schedule: "0 3 * * *" # UTC
+  continuous: true # for point-in-time restores
   destination:
     url: s3://YOUR-BUCKET/prod
     region: us-east-1
