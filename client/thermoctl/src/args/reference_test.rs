@@ -10,8 +10,7 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/cl
 const INTRODUCTION: &str = "\
 # CLI reference
 
-<!-- Generated from client/thermoctl/src/args.rs; do not edit. To update it, run:
-     THERMOCLINE_UPDATE_GENERATED=1 cargo test -p thermoctl --lib the_cli_reference_is_up_to_date -->
+<!-- Generated from client/thermoctl/src/args.rs; do not edit. To update it, run `make fix`. -->
 
 This page lists every `thermoctl` command, with the same text as `thermoctl COMMAND --help`. See [Local clusters](../get-started/local.md) for examples, and
 [Kubernetes](../get-started/kubernetes.md) for the `kubectl thermocline` plugin.
