@@ -1,4 +1,6 @@
-//! The steps of `docs/operations/upgrade.md`, from the last release to the packaged chart and the image of `make image`.
+//! The steps of `docs/operations/upgrade.md`, from a release to the packaged chart and the image of `make image`.
+//!
+//! `scripts/e2e` builds the image of the commit that a test's name contains.
 
 use crate::chart::{CHART, helm, uninstall_operator};
 use crate::page::{Shell, commands};
@@ -7,10 +9,6 @@ use crate::recording::Recording;
 use crate::shutdown::ShutdownLogs;
 
 const CLUSTER: &str = "storagecluster/demo";
-
-fn path_in(variable: &str) -> String {
-    std::env::var(variable).unwrap_or_else(|_| panic!("`make e2e-full` sets {variable}"))
-}
 
 fn condition(place: &Place, name: &str) -> String {
     place.field(CLUSTER, &format!(r#"{{.status.conditions[?(@.type=="{name}")].status}}"#))
@@ -21,8 +19,9 @@ fn node_versions(place: &Place) -> String {
 }
 
 /// Installs the release's own chart and quick start, with TLS required.
-fn install_release(place: &Place) {
-    let source = path_in("THERMOCLINE_RELEASED_SOURCE");
+fn install_release(place: &Place, commit: &str) {
+    let source = Shell::new("upgrade").run(&format!("scripts/released --source {commit}"));
+    let source = source.trim_end();
     // An older chart would keep the newer CRDs.
     place.kubectl(&["delete", "-f", &format!("{CHART}/files/crds"), "--timeout=5m"]);
     helm(&["install", "thermocline", &format!("{source}/charts/thermocline"), "--wait"]);
@@ -38,14 +37,14 @@ fn install_release(place: &Place) {
     place.wait_for("TLS to be enforced", || condition(place, "Encrypted") == "True");
 }
 
-fn upgrade_operator(place: &Place) {
+fn upgrade_operator(place: &Place, await_reconcile: impl FnOnce(&Place)) {
+    let chart = std::env::var("THERMOCLINE_PACKAGED_CHART").expect("`make e2e-full` packages the chart");
     let schema = || place.field("crd/storageclusters.thermocline.dev", "{.spec.versions}");
     let (pods, old_schema) = (place.pods(), schema());
-    helm(&["upgrade", "thermocline", &path_in("THERMOCLINE_PACKAGED_CHART"), "--wait"]);
+    helm(&["upgrade", "thermocline", &chart, "--wait"]);
     helm(&["test", "thermocline"]);
     assert!(schema() != old_schema, "the chart upgrades the CRDs");
-    // Only the new operator reports this, once the old nodes have accepted its certificates.
-    place.wait_until_told(CLUSTER, "RolesSeparated", "to a version that checks roles");
+    await_reconcile(place);
     std::thread::sleep(soak());
     place.wait_ready();
     assert_eq!(place.pods(), pods, "the operator's own upgrade restarts no node");
@@ -71,18 +70,18 @@ fn upgrade_nodes(place: &Place) {
     place.wait_ready();
 }
 
-#[test]
-fn a_released_cluster_with_tls_upgrades_under_load_and_loses_no_write() {
+/// `await_reconcile` waits for a status that only the new operator reports.
+fn upgrade_under_load(commit: &str, await_reconcile: impl FnOnce(&Place)) {
     let _reinstall = uninstall_operator();
     let place = Place::new("upgrade");
-    install_release(&place);
+    install_release(&place, commit);
     let released = place.field(CLUSTER, "{.spec.version}");
     assert_ne!(released, VERSION);
     assert_eq!(node_versions(&place), [released.as_str(); 3].join(" "));
     let claims = || place.field("pvc", "{.items[*].metadata.uid}");
     let (old_claims, written, recording) = (claims(), place.fill(20_000), Recording::begin(&place));
 
-    upgrade_operator(&place);
+    upgrade_operator(&place, await_reconcile);
     let logs = ShutdownLogs::follow(&place);
     upgrade_nodes(&place);
 
@@ -91,4 +90,20 @@ fn a_released_cluster_with_tls_upgrades_under_load_and_loses_no_write() {
     assert_eq!(claims(), old_claims, "the nodes keep their volumes");
     assert_eq!(["Degraded", "Encrypted"].map(|name| condition(&place, name)), ["False", "True"]);
     logs.assert_leadership_was_transferred(&place);
+}
+
+#[test]
+fn a_cluster_of_aa60114_with_tls_upgrades_under_load_and_loses_no_write() {
+    // The operator reports this once the old nodes have accepted its certificates.
+    upgrade_under_load("aa60114", |place| {
+        place.wait_until_told(CLUSTER, "RolesSeparated", "to a version that checks roles");
+    });
+}
+
+#[test]
+fn a_cluster_of_d0e22c20_with_tls_upgrades_under_load_and_loses_no_write() {
+    upgrade_under_load("d0e22c20", |place| {
+        let share = || place.field("storagetier/hot", "{.status.pools[0].memoryReadSharePercent}");
+        place.wait_for("the share of reads from memory", || !share().is_empty());
+    });
 }
