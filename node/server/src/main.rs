@@ -11,6 +11,15 @@ use thermocline_node::{GatedAllocator, process};
 #[global_allocator]
 static ALLOCATOR: GatedAllocator = GatedAllocator;
 
+/// Replaces C++'s `operator new[]`, so that RocksDB's large buffers wait for memory too.
+// SAFETY: C++ lets a program replace this function, and the default `operator delete[]` frees what it returns.
+#[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+#[allow(unsafe_code)]
+#[unsafe(export_name = "_Znam")]
+extern "C-unwind" fn new_array(bytes: usize) -> *mut u8 {
+    GatedAllocator::new_array(bytes)
+}
+
 /// By default jemalloc has four arenas for each CPU of the host, whatever the container's limits are, and keeps free pages for 10 s.
 /// The node adds arenas once it knows its limits. The thread caches are small because every blocking thread has one.
 /// The slabs for typical values are larger than the default, which holds only four blocks of 1 KiB.

@@ -31,6 +31,23 @@ thread_local! {
 #[derive(Debug)]
 pub struct GatedAllocator;
 
+#[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+#[allow(unsafe_code)]
+impl GatedAllocator {
+    /// C++'s `operator new[]` behind the gate, for a program to export as `_Znam`. RocksDB allocates its buffers with it.
+    #[doc(hidden)]
+    #[inline]
+    pub fn new_array(bytes: usize) -> *mut u8 {
+        // SAFETY: this is `operator new`, which takes any size, and throws if it fails. The default `operator new[]` only calls it.
+        unsafe extern "C-unwind" {
+            #[link_name = "_Znwm"]
+            safe fn operator_new(bytes: usize) -> *mut u8;
+        }
+        before_allocation(bytes);
+        operator_new(bytes)
+    }
+}
+
 // SAFETY: every call goes to jemalloc unchanged, and `before_allocation` neither allocates nor unwinds.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for GatedAllocator {
@@ -197,6 +214,29 @@ mod tests {
     fn allocations_add_up_to_a_check_and_are_all_checked_while_memory_is_short() {
         let gate = gate_with_room(0);
         assert_eq!([40; 4].map(|bytes| queued_bytes(&gate, bytes)), [0, 0, 40, 40]);
+    }
+
+    #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+    #[test]
+    fn the_buffers_of_rocksdb_wait_too() {
+        use thermocline_engine::{Durability, Engine, EngineOptions, Environment, Medium, TierSpec};
+
+        // SAFETY: as in the node's `main.rs`.
+        #[allow(unsafe_code)]
+        #[unsafe(export_name = "_Znam")]
+        extern "C-unwind" fn new_array(bytes: usize) -> *mut u8 {
+            GatedAllocator::new_array(bytes)
+        }
+
+        let (directory, gate) = (tempfile::tempdir().unwrap(), Arc::new(gate_with_room(0)));
+        let tier = TierSpec::new("hot", 0, Medium::Nvme, directory.path(), 1 << 30);
+        let engine = Engine::open(EngineOptions::new(vec![tier], 64 << 20), Environment::system(1)).unwrap();
+        gate.install();
+        std::thread::scope(|scope| {
+            scope.spawn(|| engine.put(b"key", &vec![0; 1 << 20], Durability::Wal).unwrap());
+        });
+        gate.set_ceiling(OPEN);
+        assert!(gate.next_batch(Duration::ZERO) >= 1 << 20);
     }
 
     #[test]
