@@ -7,7 +7,9 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rocksdb::statistics::Ticker;
 
+use super::scan::Reach;
 use crate::heat::PrefetchChoice;
+use crate::rocks::Compactions;
 use crate::{
     Cancel, Durability, Engine, EngineOptions, Environment, KeyRange, Medium, MoveRequest, ScanOptions, TierSpec,
 };
@@ -94,6 +96,32 @@ fn what_reads_a_whole_range_reads_far_ahead_in_it() {
     });
     assert!(bytes > 6_000_000 && bytes < 12_000_000, "{bytes} bytes for 6 MB");
     assert!(ahead > 1 << 20, "{ahead} bytes ahead");
+}
+
+#[test]
+fn the_readahead_of_many_files_takes_a_small_part_of_the_memory() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = crate::mover::race_test::open(folder.path(), 2);
+    let database = &engine.storage().database;
+    database.set_compactions(1, Compactions::Manual).unwrap();
+    let (mut random, mut value) = (ChaCha8Rng::seed_from_u64(1), vec![0; 10_000]);
+    for file in 0..8 {
+        for i in (file..1600).step_by(8) {
+            random.fill_bytes(&mut value);
+            engine.put(&key(i), &value, Durability::Wal).unwrap();
+        }
+        let (range, to) = (KeyRange::all(), "cold".to_owned());
+        let (cancel, progress) = (&Cancel::default(), &|_| {});
+        engine.move_range(&MoveRequest { range, to, bytes_per_second: None, cancel, progress }).unwrap();
+    }
+    assert!(database.level0_files(1) >= 7);
+    let snapshot = engine.snapshot().unwrap();
+    let (bytes, _) = reads(&engine, || {
+        let mut merge = snapshot.merge(&KeyRange::all(), false, Reach::Whole);
+        // Past the first block of each file, which may be cached.
+        assert!((0..100).all(|_| matches!(merge.next(true), Ok(Some(_)))));
+    });
+    assert!((2 << 20..8 << 20).contains(&bytes), "{bytes} bytes for 1 MB, with 64 MiB of memory");
 }
 
 #[test]

@@ -13,8 +13,12 @@ use crate::error::{Result, RocksContext};
 pub(crate) const SAMPLE_BYTES: u64 = 32 << 10;
 /// The share of overwrites averages over one batch, and over at least so many samples.
 const LEAST_SAMPLES: u64 = 512;
-/// The bound on an iterator's readahead buffers in one tier.
-const TIER_READAHEAD_BYTES: usize = 32 << 20;
+
+/// The bound on an iterator's readahead buffers in one tier, in a store with so much memory. One seek fills them all, faster than
+/// the row cache can make room.
+pub(super) fn tier_readahead_bytes(memory_bytes: u64) -> usize {
+    (memory_bytes / 16).clamp(2 << 20, 32 << 20) as usize
+}
 
 /// The triggers of levelled compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,7 +94,7 @@ impl Database {
 
     /// The readahead of an iterator, up to `wanted`. It has a buffer of that size for each file of level 0.
     pub(crate) fn readahead(&self, tier: usize, wanted: usize) -> usize {
-        wanted.min(TIER_READAHEAD_BYTES / self.level0_files(tier).max(1) as usize)
+        wanted.min(self.tier_readahead_bytes / self.level0_files(tier).max(1) as usize)
     }
 
     /// Counts a short scan, which seeks in every sorted run.

@@ -12,7 +12,7 @@ use rocksdb::{
     WriteOptions,
 };
 
-use super::batching::Batching;
+use super::batching::{Batching, tier_readahead_bytes};
 use super::block_caches::BlockCaches;
 use super::compaction::ManualCompactions;
 use super::damage::is_unreadable;
@@ -87,6 +87,7 @@ pub(crate) struct Database {
     unsorted_bytes: Mutex<Memo<u64>>,
     pub(super) memos: Vec<Memos>,
     max_wal_bytes: u64,
+    pub(super) tier_readahead_bytes: usize,
     /// The threads that share one large eviction or manual compaction.
     pub(crate) parallelism: u32,
     options: Options,
@@ -181,6 +182,7 @@ impl Database {
             tuned: tiers.into_iter().map(|tier| Mutex::new((tier, Scale::default()))).collect(),
             shapes,
             max_wal_bytes: options.max_wal_bytes,
+            tier_readahead_bytes: tier_readahead_bytes(options.memory_bytes),
             parallelism: parallelism(options.memory_bytes),
             options: rocks,
             caches,
