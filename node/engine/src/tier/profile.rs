@@ -48,8 +48,8 @@ pub struct Profile {
 impl Profile {
     /// The default of a medium, at its full size (a machine with memory to spare).
     ///
-    /// Measured reasons (facts in `docs/internals/adr/0003`): 64 KiB blocks on spinning disks only; Zstandard level 3 with a
-    /// 16 KiB dictionary has the ratio of level 10 at 3.6 times its speed.
+    /// Blocks of 64 KiB pay only on spinning disks. Zstandard level 3 with a 16 KiB dictionary was measured to have the ratio of
+    /// level 10 at 3.6 times its speed.
     #[must_use]
     pub const fn for_medium(medium: Medium) -> Self {
         match medium {
