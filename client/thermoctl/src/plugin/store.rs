@@ -7,6 +7,7 @@ use thermocline_backup::Location;
 use thermocline_crds::v1alpha1::LAYER_LABEL;
 
 use super::kubectl::Kubectl;
+use crate::args::{Command, added::AddedOptions};
 use crate::cli::{AnyCommand, AuthorityCommand};
 use crate::output::{Format, Printer};
 use crate::relay::Settings;
@@ -64,27 +65,15 @@ pub(super) fn run_in_pod(
             "{command} is not a command of this plugin: see --help, or use one of these thermoctl commands: {known}"
         )));
     }
-    if ["import", "export"].contains(&command.as_str()) && rest.first().is_some_and(|word| !word.starts_with('-')) {
-        let (sign, file) = (if command == "import" { '<' } else { '>' }, &rest[0]);
-        let is_rdb = command == "export" && FileFormat::named_by(file.as_ref()) == Some(FileFormat::Rdb);
-        let option = if is_rdb { " --rdb-for valkey-9" } else { "" };
-        return Err(CommandError::Usage(format!(
-            "this command runs in a pod and cannot access local files; use: kubectl thermocline {command} -{option} {sign} {file}"
-        )));
-    }
-    let (relayed, authority) = match crate::parse(
-        std::iter::once(PROGRAM.into()).chain(words.iter().map(Into::into)).collect(),
-    ) {
-        Ok((_, added)) if added.heat.html.as_ref().is_some_and(|file| file.as_os_str() != "-") => {
-            return Err(CommandError::Usage(
-                    "this command runs in a pod and cannot access local files; use: kubectl thermocline heat --html - > FILE"
-                        .to_owned(),
-                ));
+    let line = std::iter::once(PROGRAM.into()).chain(words.iter().map(Into::into)).collect();
+    let (relayed, authority) = match crate::parse(line) {
+        Ok((parsed, added)) => {
+            refuse_local_file(&parsed.command, &added)?;
+            match (relayed_settings(&parsed.command)?, parsed.command) {
+                (relayed, AnyCommand::Authority(arguments)) => (relayed, Some(arguments)),
+                (relayed, _) => (relayed, None),
+            }
         }
-        Ok((parsed, _)) => match (relayed_settings(&parsed.command)?, parsed.command) {
-            (relayed, AnyCommand::Authority(arguments)) => (relayed, Some(arguments)),
-            (relayed, _) => (relayed, None),
-        },
         Err(error) if ["backup", "restore", "verify", "authority"].contains(&command.as_str()) => {
             return Ok(crate::explained(&error));
         }
@@ -121,6 +110,28 @@ pub(super) fn run_in_pod(
         Some((settings, asks)) => kubectl.relaying(&arguments, settings, asks)?,
         None => kubectl.typed(&arguments)?,
     }))
+}
+
+/// The pod would read or write its own file of that name.
+fn refuse_local_file(command: &AnyCommand, added: &AddedOptions) -> Result<(), CommandError> {
+    let AnyCommand::Base(command) = command else { return Ok(()) };
+    let (file, piped) = match (command.as_ref(), &added.heat.html) {
+        (Command::Import(arguments), _) => (&arguments.file, "import - [OPTIONS] <"),
+        (Command::Export(arguments), _) => match FileFormat::named_by(&arguments.file) {
+            Some(FileFormat::Rdb) => (&arguments.file, "export - --rdb-for valkey-9 [OPTIONS] >"),
+            Some(FileFormat::Csv) => (&arguments.file, "export - --format csv [OPTIONS] >"),
+            _ => (&arguments.file, "export - [OPTIONS] >"),
+        },
+        (_, Some(page)) => (page, "heat --html - [OPTIONS] >"),
+        _ => return Ok(()),
+    };
+    if matches!(file.to_str(), Some("-" | "/dev/stdin" | "/dev/stdout" | "/dev/null")) {
+        return Ok(());
+    }
+    Err(CommandError::Usage(format!(
+        "this command runs in a pod and cannot access local files; use: kubectl thermocline {piped} {}",
+        file.display()
+    )))
 }
 
 /// The settings of a command that opens a repository, and whether it asks for a confirmation.
@@ -249,6 +260,22 @@ mod tests {
         let nodes =
             json!({"items": [node("a", "demo"), node("b", "other"), node("c", "demo"), {"spec": {"cluster": "demo"}}]});
         assert_eq!(endpoints(&nodes, "demo"), "a.demo:7400:7401,c.demo:7400:7401");
+    }
+
+    #[test]
+    fn a_local_file_is_refused_wherever_it_stands() {
+        let advice = |line: &str| {
+            let (parsed, added) = crate::parse(line.split(' ').map(Into::into).collect()).unwrap();
+            let refusal = refuse_local_file(&parsed.command, &added).err()?.to_string();
+            Some(refusal.split_once("kubectl thermocline ").unwrap().1.to_owned())
+        };
+        assert_eq!(advice("thermoctl export --consistent a.csv").unwrap(), "export - --format csv [OPTIONS] > a.csv");
+        assert_eq!(advice("thermoctl export a.rdb").unwrap(), "export - --rdb-for valkey-9 [OPTIONS] > a.rdb");
+        assert_eq!(advice("thermoctl import --prefix p a.csv").unwrap(), "import - [OPTIONS] < a.csv");
+        assert_eq!(advice("thermoctl heat --html a.html").unwrap(), "heat --html - [OPTIONS] > a.html");
+        let piped =
+            ["thermoctl export --consistent", "thermoctl import --prefix p /dev/stdin", "thermoctl heat --html -"];
+        assert_eq!(piped.map(advice), [None, None, None]);
     }
 
     #[test]
