@@ -92,6 +92,7 @@ impl Harness<'_> {
     pub async fn warm_up(&self, system: &System, load: Load) -> anyhow::Result<()> {
         let (step, cold_share) = match load.keys {
             Keys::Hotspot => (self.settings.length(), 0.05),
+            Keys::WideHot => (self.settings.length(), 0.01),
             Keys::Uniform => (self.settings.length(), f64::INFINITY),
             Keys::Hot => (self.settings.length() / 2, 0.0001),
             _ => (SECOND / 4, 0.0001),
@@ -142,11 +143,15 @@ impl Harness<'_> {
 
     /// Reports the shard count and the peak memory so far.
     pub async fn report_cluster(&mut self, when: &str, system: &System) -> anyhow::Result<()> {
-        let (leaders, peak) = (system.leaders().await?, system.peak_rss_mib()? as f64);
+        let leaders = system.leaders().await?;
         let (name, shards) = (format!("{when}: leaders by node {leaders:?}"), leaders.iter().sum::<usize>() as f64);
         self.report.single(&name, "shards", &[shards], ">= 8", |shards| shards >= MIN_SHARDS as f64);
-        self.report
-            .single(&format!("{when}: peak RSS of a node"), "MiB", &[peak], "<= 256", |peak| peak <= MEMORY_MIB as f64);
+        self.report_peak(&format!("{when}: peak RSS of a node"), system)
+    }
+
+    /// Reports the largest peak RSS of a node against its memory limit.
+    pub fn report_peak(&mut self, name: &str, system: &System) -> anyhow::Result<()> {
+        self.report.single(name, "MiB", &[system.peak_rss_mib()? as f64], "<= 256", |peak| peak <= MEMORY_MIB as f64);
         Ok(())
     }
 }
