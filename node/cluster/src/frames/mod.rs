@@ -1,6 +1,6 @@
 //! Requests and responses in both directions over one connection, as length-prefixed frames.
 //!
-//! Callers encode their requests straight into the send buffer of a [`Link`]. One task per connection, the [`driver`], reads the
+//! Callers encode their requests straight into the send buffer of a `Link`. One task per connection, the [`driver`], reads the
 //! socket, runs the peer's requests and writes that buffer. So a burst of requests and responses costs one system call.
 
 mod codec;

@@ -2,7 +2,7 @@
 //!
 //! The input is the resident size, so every consumer counts without reporting: requests, Redis buffers, scripts, imports,
 //! memtables, stacks, code and fragmentation. The governor has its own thread and never waits for a device or an async worker.
-//! Between samples, the [`Gate`] wakes it for large allocations.
+//! Between samples, the `Gate` wakes it for large allocations.
 
 use std::fs::File;
 use std::io;
