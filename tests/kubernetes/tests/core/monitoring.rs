@@ -44,6 +44,14 @@ fn redis_load(place: &Place) {
     assert!(matches!(errors[..], [error] if error.starts_with("-WRONGTYPE")), "{replies:?}");
 }
 
+/// The series that Prometheus returns for a query, which must be valid.
+fn instant_query(place: &Place, query: &str) -> Vec<Value> {
+    let encoded = query.bytes().map(|byte| format!("%{byte:02X}")).collect::<Vec<_>>().concat();
+    let path = format!("/api/v1/namespaces/monitoring/pods/prometheus:9090/proxy/api/v1/query?query={encoded}");
+    let response: Value = serde_json::from_str(&place.kubectl(&["get", "--raw", &path])).expect("it is JSON");
+    response["data"]["result"].as_array().expect("it has a result").clone()
+}
+
 #[test]
 fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert() {
     let place = layers::start("monitoring", &serde_json::json!({}));
@@ -67,11 +75,7 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     place.kubectl(&["wait", "--for=condition=Ready", "pod/prometheus", "--timeout=5m"]);
 
     let load = Load::begin(&place);
-    let ask = |query: &str| {
-        let promtool =
-            ["exec", "prometheus", "--", "/bin/promtool", "query", "instant", "http://localhost:9090", query];
-        place.kubectl(&promtool)
-    };
+    let ask = |query: &str| instant_query(&place, query);
     let panels = panels();
     assert!(panels.len() > 60, "{} panels", panels.len());
     let is_redis = |query: &str| query.contains("thermocline_redis_");
@@ -85,7 +89,7 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     }
     place.wait_for("an answer to every panel", || {
         redis_load(&place);
-        open.retain(|(_, query)| ask(query).trim().is_empty());
+        open.retain(|(_, query)| ask(query).is_empty());
         let without: Vec<_> = open.iter().map(|(title, query)| format!("{title}: {query}")).collect();
         println!("without an answer: {without:#?}");
         open.is_empty()
@@ -93,18 +97,18 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     for (_, query) in panels.iter().filter(|(title, _)| MAY_BE_EMPTY.contains(&title.as_str())) {
         ask(query);
     }
-    // This schedule has no usable repository, so it is created too late for its alert to fire.
+    // This schedule has no usable repository, so its alert fires within minutes.
     place.feed(
         &["apply", "-f", "-"],
         &schedule.replace("yearly", "always").replace("spec: {", "spec: {continuous: true, "),
     );
     let (_, lag) = panels.iter().find(|(title, _)| title == "Continuous backup lag").expect("there is such a panel");
-    place.wait_for("the lag of the continuous backup", || !ask(lag).trim().is_empty());
+    place.wait_for("the lag of the continuous backup", || !ask(lag).is_empty());
     // A name that nobody tells would make an alert that never speaks. When they speak is tested by `scripts/alerts`.
     let alerts = std::fs::read_to_string(file("charts/thermocline/files/alerts.yaml")).expect("there are alerts");
     let words = alerts.split(|letter: char| letter != '_' && !letter.is_ascii_alphanumeric());
     for name in words.filter(|word| word.starts_with("thermocline_")).collect::<BTreeSet<_>>() {
-        assert!(!ask(&format!("count({name})")).trim().is_empty(), "nobody tells {name}");
+        assert!(!ask(&format!("count({name})")).is_empty(), "nobody tells {name}");
     }
     let rules: Value = serde_yaml::from_str(&alerts).expect("they are YAML");
     for group in rules["groups"].as_array().expect("there are groups") {
@@ -113,8 +117,8 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
         }
     }
     let server_errors = ask("thermocline_redis_server_errors_total{namespace=\"monitoring\"} > 0");
-    assert_eq!(server_errors.trim(), "", "WRONGTYPE is not a server error");
-    let firing = ask("ALERTS{alertstate=\"firing\",namespace=\"monitoring\"}");
-    assert_eq!(firing.trim(), "", "a store that is well");
+    assert!(server_errors.is_empty(), "WRONGTYPE is not a server error: {server_errors:?}");
+    let firing = ask("ALERTS{alertstate=\"firing\",namespace=\"monitoring\",schedule!=\"always\"}");
+    assert!(firing.is_empty(), "a store that is well: {firing:?}");
     load.judge();
 }
