@@ -108,7 +108,7 @@ fn a_real_prometheus_answers_every_panel_of_the_dashboards_and_knows_every_alert
     let alerts = std::fs::read_to_string(file("charts/thermocline/files/alerts.yaml")).expect("there are alerts");
     let words = alerts.split(|letter: char| letter != '_' && !letter.is_ascii_alphanumeric());
     for name in words.filter(|word| word.starts_with("thermocline_")).collect::<BTreeSet<_>>() {
-        assert!(!ask(&format!("count({name})")).is_empty(), "nobody tells {name}");
+        assert!(!ask(&format!("count({name})")).is_empty(), "no series for {name}");
     }
     let rules: Value = serde_yaml::from_str(&alerts).expect("they are YAML");
     for group in rules["groups"].as_array().expect("there are groups") {
