@@ -68,8 +68,43 @@ impl Database {
     }
 }
 
-fn truncate(file: &Path) -> std::io::Result<()> {
-    let file = fs::OpenOptions::new().write(true).open(file)?;
-    // A checkpoint or an export may hold a hard link.
-    if file.metadata()?.nlink() == 1 { file.set_len(0) } else { Ok(()) }
+/// Truncates a file, unless a checkpoint or an export holds a hard link to it.
+fn truncate(path: &Path) -> std::io::Result<()> {
+    let file = fs::OpenOptions::new().write(true).open(path)?;
+    if file.metadata()?.nlink() > 1 {
+        return Ok(());
+    }
+    // If RocksDB has just unlinked `path`, the one link left is a checkpoint's. This rename changes nothing, but fails in that
+    // case. Unlike `stat`, it takes the directory's lock, so it waits for an unlink that has only lowered the count so far.
+    fs::rename(path, path)?;
+    file.set_len(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_without_another_link_is_truncated() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("1.sst");
+        fs::write(&file, "records").unwrap();
+        truncate(&file).unwrap();
+        assert_eq!(fs::read(&file).unwrap(), b"");
+    }
+
+    #[test]
+    fn a_hard_link_keeps_its_bytes_if_the_file_is_deleted_meanwhile() {
+        let directory = tempfile::tempdir().unwrap();
+        let (file, link) = (directory.path().join("1.sst"), directory.path().join("link.sst"));
+        fs::write(&link, "records").unwrap();
+        for round in 0..500 {
+            fs::hard_link(&link, &file).unwrap();
+            std::thread::scope(|scope| {
+                scope.spawn(|| fs::remove_file(&file).unwrap());
+                while truncate(&file).is_ok() {}
+            });
+            assert_eq!(fs::read(&link).unwrap(), b"records", "round {round}");
+        }
+    }
 }
