@@ -28,6 +28,8 @@ impl Components {
                 folder.display()
             )));
         }
+        // A repair would empty corrupt blocks of the captured files, and record their quarantine only after `meta` was read.
+        let no_repair = self.scrubber.pause_repairs();
         let _lease =
             self.locks.leases.acquire(&self.storage.database, &KeyRange::all(), Holder::RangeOperation, PATIENCE)?;
         let root = RootLayout(folder.join("root"));
@@ -59,6 +61,7 @@ impl Components {
         let fastest = fastest.export(exported(0), &self.storage.environment)?;
         let slower = slower.into_iter().zip(1..).map(|(kept, i)| kept.export(exported(i), &self.storage.environment));
         let slower: Vec<_> = slower.collect::<Result<_>>()?;
+        drop(no_repair);
         let handles = tiers.iter().map(|identity| TierHandle {
             size_bytes: u64::MAX,
             column_family: identity.column_family(),

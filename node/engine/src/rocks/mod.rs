@@ -41,5 +41,6 @@ pub(crate) use record_set::RecordSet;
 #[cfg(test)]
 pub(crate) use scale::Scale;
 pub use sst_files::SstFile;
+pub(crate) use sst_files::open_unless_linked;
 pub(crate) use table_file::TableFile;
 pub(crate) use table_stream::{PART_BYTES, TableStream};

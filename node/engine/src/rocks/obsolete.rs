@@ -7,13 +7,13 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use rocksdb::event_listener::CompactionJobInfo;
 
 use super::database::Database;
+use super::sst_files::open_unless_linked;
 
 /// More files are left to RocksDB.
 const REMEMBERED: usize = 4096;
@@ -68,16 +68,8 @@ impl Database {
     }
 }
 
-/// Truncates a file, unless a checkpoint or an export holds a hard link to it.
 fn truncate(path: &Path) -> std::io::Result<()> {
-    let file = fs::OpenOptions::new().write(true).open(path)?;
-    if file.metadata()?.nlink() > 1 {
-        return Ok(());
-    }
-    // If RocksDB has just unlinked `path`, the one link left is a checkpoint's. This rename changes nothing, but fails in that
-    // case. Unlike `stat`, it takes the directory's lock, so it waits for an unlink that has only lowered the count so far.
-    fs::rename(path, path)?;
-    file.set_len(0)
+    open_unless_linked(path)?.map_or(Ok(()), |file| file.set_len(0))
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
 //! The live SST files one by one, for the scrub.
 
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{CompactionOptions, LiveFile};
@@ -70,4 +73,16 @@ impl Database {
         }
         Ok(())
     }
+}
+
+/// Opens an SST file for writing. `None` if a checkpoint or an export holds a hard link to it.
+pub(crate) fn open_unless_linked(path: &Path) -> io::Result<Option<File>> {
+    let file = File::options().write(true).open(path)?;
+    if file.metadata()?.nlink() > 1 {
+        return Ok(None);
+    }
+    // If RocksDB has just unlinked `path`, the one link left is a checkpoint's. This rename changes nothing, but fails in that
+    // case. Unlike `stat`, it takes the directory's lock, so it waits for an unlink that has only lowered the count so far.
+    fs::rename(path, path)?;
+    Ok(Some(file))
 }

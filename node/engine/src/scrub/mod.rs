@@ -15,7 +15,7 @@ mod verify;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) use self::repair::correct_named_file;
 use crate::range::KeyRange;
@@ -51,5 +51,10 @@ pub(crate) struct Scrubber {
 impl Scrubber {
     pub(crate) fn new(storage: &Arc<Storage>) -> Self {
         Self { storage: Arc::clone(storage), quarantined: Mutex::default() }
+    }
+
+    /// Waits for a running repair, and blocks the next one until the guard is dropped.
+    pub(crate) fn pause_repairs(&self) -> MutexGuard<'_, impl Sized> {
+        self.quarantined.lock()
     }
 }

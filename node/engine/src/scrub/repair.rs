@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use crate::error::{EngineError, IoContext, Result, chain};
 use crate::format::{keys, record};
 use crate::quarantine::{Entry, LostRange, Outdated};
 use crate::range::KeyRange;
-use crate::rocks::{SstFile, is_unreadable};
+use crate::rocks::{SstFile, is_unreadable, open_unless_linked};
 
 /// The search for a wrong byte takes 255 checksums for each byte. At this size, it mistakes other damage for one wrong byte in about
 /// one of 4000 blocks.
@@ -211,12 +211,11 @@ fn lost_ranges(file: &KeyRange, data: &[DataBlock], bad: &[&BadBlock]) -> Vec<Ke
 }
 
 pub(super) fn empty_blocks(path: &Path, checksums: Checksums, mut blocks: Vec<(BlockKind, Extent)>) -> Result<()> {
-    let file = File::options().write(true).open(path).on("open", path)?;
     // The other link's store has no quarantine, and would lack the records in silence.
-    if file.metadata().on("stat", path)?.nlink() > 1 {
+    let Some(file) = open_unless_linked(path).on("open", path)? else {
         let reason = format!("a checkpoint has a hard link to {}; delete that checkpoint", path.display());
         return Err(EngineError::Invalid(reason));
-    }
+    };
     blocks.sort_unstable_by_key(|(_, extent)| extent.offset);
     blocks.dedup();
     // Neighbours are written together: a partial write of a bad sector would have to read it first.

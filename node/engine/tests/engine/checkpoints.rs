@@ -1,5 +1,6 @@
 //! Checkpoints beside writers.
 
+use std::os::unix::fs::FileExt;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -32,6 +33,40 @@ fn writers_go_on_while_a_checkpoint_copies_the_files_of_the_fastest_tier() {
     let copied = Engine::open(options, Environment::system(7)).unwrap();
     assert_eq!(value(&copied, b"before").unwrap(), b"v");
     assert_eq!(value(&copied, b"during"), None, "the copy is of the moment before");
+}
+
+#[test]
+fn a_repair_during_a_checkpoint_hides_no_corruption_from_it() {
+    let (folder, pauses) = (tempfile::tempdir().unwrap(), Pauses::default());
+    let engine = open_with(folder.path(), 1, pauses.environment());
+    let keys: Vec<_> = (0..3000).map(|number| format!("key/{number:06}").into_bytes()).collect();
+    keys.iter().for_each(|key| _ = put(&engine, key, &key.repeat(10)));
+    engine.flush().unwrap();
+    let file = engine.sst_files().unwrap().into_iter().max_by_key(|file| file.bytes).unwrap();
+    let damaged = std::fs::File::options().write(true).open(&file.path).unwrap();
+    damaged.write_all_at(b"corrupt", file.bytes / 3).unwrap();
+
+    pauses.arm(CrashPoint::CheckpointCopying);
+    let copy = folder.path().join("copy");
+    std::thread::scope(|scope| {
+        let checkpoint = scope.spawn(|| engine.checkpoint(&copy));
+        pauses.wait(CrashPoint::CheckpointCopying);
+        let (scrubbed, done) = mpsc::channel();
+        let (engine, file) = (&engine, &file);
+        let scrub = scope.spawn(move || scrubbed.send(engine.scrub_file(file, &mut |_| true).unwrap()));
+        // Enough for a repair that does not wait for the checkpoint.
+        _ = done.recv_timeout(Duration::from_secs(1));
+        pauses.release(CrashPoint::CheckpointCopying);
+        checkpoint.join().unwrap().unwrap();
+        scrub.join().unwrap().unwrap();
+    });
+
+    let mut options = support::options(&copy.join("tiers"), 1);
+    options.root = Some(copy.join("root"));
+    let copied = Engine::open(options, Environment::system(7)).unwrap();
+    let reads: Vec<_> = keys.iter().map(|key| copied.get(key)).collect();
+    assert_eq!(reads.iter().filter(|read| matches!(read, Ok(None))).count(), 0, "keys are missing without an error");
+    assert!(reads.iter().any(|read| matches!(read, Err(EngineError::Corrupt { .. }))));
 }
 
 #[test]
