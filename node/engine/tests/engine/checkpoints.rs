@@ -53,12 +53,12 @@ fn a_repair_during_a_checkpoint_hides_no_corruption_from_it() {
         pauses.wait(CrashPoint::CheckpointCopying);
         let (scrubbed, done) = mpsc::channel();
         let (engine, file) = (&engine, &file);
-        let scrub = scope.spawn(move || scrubbed.send(engine.scrub_file(file, &mut |_| true).unwrap()));
+        let scrub = scope.spawn(move || scrubbed.send(engine.scrub_file(file, &mut |_| true).unwrap()).unwrap());
         // Enough for a repair that does not wait for the checkpoint.
         _ = done.recv_timeout(Duration::from_secs(1));
         pauses.release(CrashPoint::CheckpointCopying);
         checkpoint.join().unwrap().unwrap();
-        scrub.join().unwrap().unwrap();
+        scrub.join().unwrap();
     });
 
     let mut options = support::options(&copy.join("tiers"), 1);
