@@ -51,6 +51,8 @@ impl Node {
             "resolvConf": format!("{root}/resolv.conf"),
             // Several kubelets share the groups of one machine.
             "cgroupDriver": "cgroupfs", "cgroupsPerQOS": false, "enforceNodeAllocatable": [],
+            // Kubelet 1.34 can try to resize a force-deleted pod, and then panics because the pod has no cgroup.
+            "featureGates": {"InPlacePodVerticalScaling": false},
             "failCgroupV1": false, "failSwapOn": false, "oomScoreAdj": 0,
             // The machine's disk is everybody's: a test that fills it is not helped by evictions.
             "evictionHard": {"nodefs.available": "0%", "imagefs.available": "0%", "memory.available": "50Mi"},
