@@ -345,8 +345,9 @@ impl<H: Home> Controller<H> {
 
     /// Whether the restart of a serving node must wait until clients can resolve all other nodes.
     async fn waits_for_dns(&mut self, name: &str) -> bool {
-        let Some(other) = self.addresses.stale_beside(name) else { return false };
-        if !reconcile::serves(self.watches.latest().get(name)) {
+        let statuses = self.watches.latest();
+        let Some(other) = self.addresses.stale_beside(name, &statuses) else { return false };
+        if !reconcile::serves(statuses.get(name)) {
             return false;
         }
         let why = format!("waiting for DNS caches to learn the address of {other}");

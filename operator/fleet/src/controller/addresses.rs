@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use thermocline_proto::v1;
 use tokio::time::Instant;
 
 /// How long a stale record may be served: the 30 s of common CoreDNS configurations, and time for the new record to arrive.
@@ -34,9 +35,13 @@ impl Addresses {
     }
 
     /// A node other than `node` whose name may still resolve to its previous address.
-    pub(super) fn stale_beside(&self, node: &str) -> Option<&str> {
+    ///
+    /// An address is at least as old as the process behind it. Without that bound, each new operator would start the wait again.
+    pub(super) fn stale_beside(&self, node: &str, statuses: &BTreeMap<String, v1::NodeStatus>) -> Option<&str> {
+        let uptime = |name: &str| Duration::from_millis(statuses.get(name).map_or(0, |status| status.uptime_ms));
         let mut others = self.current.iter().filter(|(other, _)| *other != node);
-        others.find(|(_, (_, since))| since.elapsed() < DNS_CACHE).map(|(other, _)| other.as_str())
+        let stale = others.find(|(other, (_, since))| since.elapsed().max(uptime(other)) < DNS_CACHE);
+        stale.map(|(other, _)| other.as_str())
     }
 
     /// Whether the wait of this node's restart has not been reported yet. It counts as reported afterwards.
@@ -49,21 +54,34 @@ impl Addresses {
 mod tests {
     use super::*;
 
+    fn at(hosts: [u8; 2]) -> impl Iterator<Item = (String, IpAddr)> {
+        ["main-0", "main-1"].into_iter().zip(hosts).map(|(node, host)| (node.to_owned(), [10, 0, 0, host].into()))
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn a_name_is_stale_for_a_while_after_each_change_of_its_address() {
-        let at = |hosts: [u8; 2]| {
-            ["main-0", "main-1"].into_iter().zip(hosts).map(|(node, host)| (node.to_owned(), [10, 0, 0, host].into()))
-        };
+    async fn a_new_operator_waits_only_for_nodes_that_started_recently() {
+        let up_for = |uptime_ms| [("main-0".to_owned(), v1::NodeStatus { uptime_ms, ..Default::default() })].into();
         let mut addresses = Addresses::default();
         addresses.update(at([1, 2]));
-        assert_eq!(addresses.stale_beside("main-1"), Some("main-0"), "it may have changed just before");
+        assert_eq!(addresses.stale_beside("main-1", &up_for(34_000)), Some("main-0"));
+        assert_eq!(addresses.stale_beside("main-1", &up_for(35_000)), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_name_is_stale_for_a_while_after_each_change_of_its_address() {
+        let (mut addresses, silent) = (Addresses::default(), BTreeMap::new());
+        addresses.update(at([1, 2]));
+        assert_eq!(addresses.stale_beside("main-1", &silent), Some("main-0"), "it may have changed just before");
         tokio::time::advance(DNS_CACHE).await;
         addresses.update(at([1, 2]));
-        assert_eq!(addresses.stale_beside("main-1"), None);
+        assert_eq!(addresses.stale_beside("main-1", &silent), None);
         addresses.update(at([3, 2]));
-        assert_eq!([addresses.stale_beside("main-0"), addresses.stale_beside("main-1")], [None, Some("main-0")]);
+        assert_eq!(
+            [addresses.stale_beside("main-0", &silent), addresses.stale_beside("main-1", &silent)],
+            [None, Some("main-0")]
+        );
         assert_eq!([addresses.is_unreported("main-1"), addresses.is_unreported("main-1")], [true, false]);
         tokio::time::advance(DNS_CACHE).await;
-        assert_eq!(addresses.stale_beside("main-1"), None);
+        assert_eq!(addresses.stale_beside("main-1", &silent), None);
     }
 }

@@ -83,7 +83,7 @@ impl Layers {
             is_running && !self.cells.withheld.contains_key(node)
         };
         let may_vote = is_validator && statuses.contains_key(name);
-        !may_vote || (pool.keys().all(is_up) && self.validator_addresses.stale_beside(name).is_none())
+        !may_vote || (pool.keys().all(is_up) && self.validator_addresses.stale_beside(name, statuses).is_none())
     }
 }
 
