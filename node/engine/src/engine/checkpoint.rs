@@ -22,14 +22,15 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 impl Components {
     pub(crate) fn checkpoint(&self, folder: &Path) -> Result<()> {
+        // A repair would empty corrupt blocks of the captured files, and record their quarantine only after `meta` was read.
+        let no_repair = self.scrubber.pause_repairs();
+        // Only now: a checkpoint that held the guard before may have taken the directory.
         if !is_vacant(folder)? {
             return Err(EngineError::Invalid(format!(
                 "{} already exists and is not empty; a checkpoint needs a new or empty directory",
                 folder.display()
             )));
         }
-        // A repair would empty corrupt blocks of the captured files, and record their quarantine only after `meta` was read.
-        let no_repair = self.scrubber.pause_repairs();
         let _lease =
             self.locks.leases.acquire(&self.storage.database, &KeyRange::all(), Holder::RangeOperation, PATIENCE)?;
         let root = RootLayout(folder.join("root"));

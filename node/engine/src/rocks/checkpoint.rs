@@ -4,6 +4,7 @@
 //! wrong folder; linking them ourselves and importing them works.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{
@@ -68,10 +69,15 @@ impl Kept<'_> {
         for file in &mut self.files {
             let source = Path::new(&file.directory).join(file.name.trim_start_matches('/'));
             let target = folder.join(file.name.trim_start_matches('/'));
-            // Another file system cannot be linked to.
-            if fs::hard_link(&source, &target).is_err() {
-                fs::copy(&source, &target).on("copy a checkpoint's file to", &target)?;
-                fs::File::open(&target).and_then(|f| f.sync_all()).on("sync", &target)?;
+            match fs::hard_link(&source, &target) {
+                Ok(()) => {}
+                // The target may be a link to the source, which a copy would truncate.
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(error).on("link", &target),
+                // Another file system cannot be linked to.
+                Err(_) => {
+                    fs::copy(&source, &target).on("copy a checkpoint's file to", &target)?;
+                    fs::File::open(&target).and_then(|f| f.sync_all()).on("sync", &target)?;
+                }
             }
             file.directory = folder.to_string_lossy().into_owned();
         }

@@ -83,3 +83,30 @@ fn a_checkpoint_goes_to_a_volume_that_holds_only_lost_and_found() {
     options.root = Some(volume.join("root"));
     assert_eq!(value(&Engine::open(options, Environment::system(7)).unwrap(), b"key").unwrap(), b"v");
 }
+
+#[test]
+fn of_waiting_checkpoints_to_one_directory_one_is_taken_and_no_data_is_lost() {
+    let (folder, pauses) = (tempfile::tempdir().unwrap(), Pauses::default());
+    let engine = open_with(folder.path(), 1, pauses.environment());
+    put(&engine, b"key", b"v");
+    pauses.arm(CrashPoint::CheckpointCopying);
+    let copy = folder.path().join("copy");
+    let errors: Vec<_> = std::thread::scope(|scope| {
+        let slow = scope.spawn(|| engine.checkpoint(&folder.path().join("slow")).unwrap());
+        pauses.wait(CrashPoint::CheckpointCopying);
+        let retries = [(); 3].map(|()| scope.spawn(|| engine.checkpoint(&copy).err().map(|error| error.to_string())));
+        // Enough for each of them to reach its wait.
+        std::thread::sleep(Duration::from_secs(1));
+        pauses.release(CrashPoint::CheckpointCopying);
+        slow.join().unwrap();
+        retries.into_iter().filter_map(|retry| retry.join().unwrap()).collect()
+    });
+
+    for file in engine.sst_files().unwrap() {
+        assert_eq!(std::fs::metadata(&file.path).unwrap().len(), file.bytes, "{}", file.path.display());
+    }
+    assert!(errors.len() == 2 && errors.iter().all(|error| error.contains("is not empty")), "{errors:?}");
+    let mut options = support::options(&copy.join("tiers"), 1);
+    options.root = Some(copy.join("root"));
+    assert_eq!(value(&Engine::open(options, Environment::system(7)).unwrap(), b"key").unwrap(), b"v");
+}
