@@ -13,10 +13,18 @@ use tokio::time::Instant;
 /// How long a stale record may be served: the 30 s of common CoreDNS configurations, and time for the new record to arrive.
 const DNS_CACHE: Duration = Duration::from_secs(35);
 
-/// The address of each node, and when it was first seen.
+/// A node's address, and when it was first seen.
+struct Sighting {
+    address: IpAddr,
+    since: Instant,
+    /// It is among the first addresses that this operator saw, so it may be much older than `since`.
+    is_initial: bool,
+}
+
+/// The address of each node.
 #[derive(Default)]
 pub(super) struct Addresses {
-    current: BTreeMap<String, (IpAddr, Instant)>,
+    current: BTreeMap<String, Sighting>,
     /// Nodes whose restart was reported as waiting since the last change of an address.
     reported: BTreeSet<String>,
 }
@@ -25,22 +33,26 @@ impl Addresses {
     /// Records the current addresses, and forgets all others.
     pub(super) fn update(&mut self, addresses: impl Iterator<Item = (String, IpAddr)>) {
         let mut before = std::mem::take(&mut self.current);
+        let is_initial = before.is_empty();
         for (node, address) in addresses {
-            let unchanged = before.remove(&node).filter(|(known, _)| *known == address);
+            let unchanged = before.remove(&node).filter(|known| known.address == address);
             if unchanged.is_none() {
                 self.reported.clear();
             }
-            self.current.insert(node, unchanged.unwrap_or_else(|| (address, Instant::now())));
+            self.current
+                .insert(node, unchanged.unwrap_or_else(|| Sighting { address, since: Instant::now(), is_initial }));
         }
     }
 
     /// A node other than `node` whose name may still resolve to its previous address.
     ///
-    /// An address is at least as old as the process behind it. Without that bound, each new operator would start the wait again.
+    /// An initial address counts as old as the process behind it, or each new operator would start the wait again.
+    /// A later one does not, because its DNS record may have been published long after the process started.
     pub(super) fn stale_beside(&self, node: &str, statuses: &BTreeMap<String, v1::NodeStatus>) -> Option<&str> {
         let uptime = |name: &str| Duration::from_millis(statuses.get(name).map_or(0, |status| status.uptime_ms));
         let mut others = self.current.iter().filter(|(other, _)| *other != node);
-        let stale = others.find(|(other, (_, since))| since.elapsed().max(uptime(other)) < DNS_CACHE);
+        let stale = others
+            .find(|(other, seen)| seen.since.elapsed() < DNS_CACHE && !(seen.is_initial && uptime(other) >= DNS_CACHE));
         stale.map(|(other, _)| other.as_str())
     }
 
@@ -65,6 +77,16 @@ mod tests {
         addresses.update(at([1, 2]));
         assert_eq!(addresses.stale_beside("main-1", &up_for(34_000)), Some("main-0"));
         assert_eq!(addresses.stale_beside("main-1", &up_for(35_000)), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_that_the_operator_saw_counts_from_then_whatever_the_uptime() {
+        let statuses = [("main-0".to_owned(), v1::NodeStatus { uptime_ms: 60_000, ..Default::default() })].into();
+        let mut addresses = Addresses::default();
+        addresses.update(at([1, 2]));
+        addresses.update(at([1, 2]).skip(1));
+        addresses.update(at([3, 2]));
+        assert_eq!(addresses.stale_beside("main-1", &statuses), Some("main-0"));
     }
 
     #[tokio::test(start_paused = true)]
