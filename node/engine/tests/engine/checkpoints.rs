@@ -91,16 +91,18 @@ fn of_waiting_checkpoints_to_one_directory_one_is_taken_and_no_data_is_lost() {
     put(&engine, b"key", b"v");
     pauses.arm(CrashPoint::CheckpointCopying);
     let copy = folder.path().join("copy");
-    let errors: Vec<_> = std::thread::scope(|scope| {
-        let slow = scope.spawn(|| engine.checkpoint(&folder.path().join("slow")).unwrap());
+    let (answer, answers) = mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(|| engine.checkpoint(&folder.path().join("slow")).unwrap());
         pauses.wait(CrashPoint::CheckpointCopying);
-        let retries = [(); 3].map(|()| scope.spawn(|| engine.checkpoint(&copy).err().map(|error| error.to_string())));
-        // Enough for each of them to reach its wait.
-        std::thread::sleep(Duration::from_secs(1));
+        for _ in 0..3 {
+            scope.spawn(|| answer.send(engine.checkpoint(&copy).err().map(|error| error.to_string())).unwrap());
+        }
+        let early = answers.recv_timeout(Duration::from_secs(1));
         pauses.release(CrashPoint::CheckpointCopying);
-        slow.join().unwrap();
-        retries.into_iter().filter_map(|retry| retry.join().unwrap()).collect()
+        assert!(early.is_err(), "one did not wait: {early:?}");
     });
+    let errors: Vec<_> = answers.try_iter().flatten().collect();
 
     for file in engine.sst_files().unwrap() {
         assert_eq!(std::fs::metadata(&file.path).unwrap().len(), file.bytes, "{}", file.path.display());
