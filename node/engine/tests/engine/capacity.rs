@@ -139,9 +139,11 @@ fn poll(engine: &Engine) {
     }
 }
 
-/// Writes a second, and the p99 of concurrent hot reads. The keys lie apart from the small files, so that those stay.
+/// Writes a second, and the p99 of concurrent hot reads. The small files stay, because the keys lie apart from them and
+/// the slow tier remains under 256 MiB, from which size the engine merges them.
 fn load(engine: &Engine) -> (f64, Duration) {
     const WRITES: u32 = 1_000_000;
+    const WRITTEN_VALUE_BYTES: usize = 100;
     let key = |number: u32| [b"w", &hashed(number.into())[..]].concat();
     (0..1000).for_each(|number| _ = put(engine, &key(number), &value_of(0)));
     let is_running = AtomicBool::new(true);
@@ -157,7 +159,8 @@ fn load(engine: &Engine) -> (f64, Duration) {
         let _end = EndOnPanic(&is_running);
         scope.spawn(|| rounds().for_each(|_| poll(engine)));
         let (reader, started) = (scope.spawn(|| rounds().map(read).collect::<Vec<_>>()), Instant::now());
-        (1000..1000 + WRITES).for_each(|number| _ = put(engine, &key(number), &value_of(number.into())));
+        (1000..1000 + WRITES)
+            .for_each(|number| _ = put(engine, &key(number), &value_of(number.into())[..WRITTEN_VALUE_BYTES]));
         let rate = f64::from(WRITES) / started.elapsed().as_secs_f64();
         is_running.store(false, Ordering::Relaxed);
         let mut latencies = reader.join().unwrap();
@@ -172,7 +175,7 @@ fn many_files() {
     println!("\n| files | reads for a status call | reads in 12 s idle | writes/s | hot-read p99 |");
     let [few, many] = [2_000, 20_000].map(|files| {
         let directory = tempfile::tempdir().unwrap();
-        let engine = fragmented(directory.path(), 160_000, files, 1000);
+        let engine = fragmented(directory.path(), 80_000, files, 1000);
         let (files, for_status) = (slow_files(&engine), reads("thread-self", || status(&engine)));
         // Outlasts the reclaim pass that follows opening.
         (0..2).for_each(|_| poll(&engine));
