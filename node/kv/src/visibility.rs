@@ -35,6 +35,17 @@ pub struct Filter {
 }
 
 impl Filter {
+    /// Judges by the shard's clock alone.
+    #[must_use]
+    pub const fn without_wall_clock(self) -> Self {
+        Self { wall_ms: 0, ..self }
+    }
+
+    /// Whether any record can be [`Due`](Visibility::Due).
+    pub const fn is_lagging(self) -> bool {
+        self.clock_ms < self.wall_ms
+    }
+
     pub const fn judge(self, attributes: Attributes) -> Visibility {
         match attributes.record_type {
             RecordType::Element => Visibility::Hidden,

@@ -29,14 +29,11 @@ use self::session::Session;
 pub(crate) use self::tracking::receipt_key;
 use crate::byte_bound::HeldBytes;
 use crate::environment::{Feature, Node};
-use crate::visibility::Filter;
 use crate::{Access, Api, Attempts, Call, Context, ErrorKind, KvError, Permit, Replicas, Result, Router, Served};
 
 /// A new cluster enables its features within this many polls.
 const NEGOTIATION_POLLS: usize = 100;
 const NEGOTIATION_POLL: Duration = Duration::from_millis(50);
-/// A scan may return records that expired up to this long ago. Otherwise every scan would write a log entry.
-const SCAN_CLOCK_LAG_MS: u64 = 100;
 
 /// Reaches every shard of the cluster.
 pub struct Dispatcher {
@@ -167,7 +164,7 @@ impl Dispatcher {
         self.node.require(feature)
     }
 
-    /// A permit for a streamed scan. That cannot start over when it meets a record that has just expired, so it logs the time first.
+    /// A permit for a streamed scan or an export.
     pub async fn scan_permit(
         &self,
         context: &Context,
@@ -175,17 +172,13 @@ impl Dispatcher {
         consistency: Consistency,
     ) -> Result<Served<Permit>> {
         let _admitted = self.replicas.pass_fence(context, |fenced| fenced.blocks_scan(context.api, range))?;
-        let served = self.replicas.permit(context, range, None, consistency).await?;
-        let Served::Here(permit) = &served else { return Ok(served) };
-        let Filter { clock_ms, wall_ms } = self.replicas.filter(permit);
-        if permit.resident.ledger().last_expiry_ms() <= clock_ms
-            || wall_ms.saturating_sub(clock_ms) <= SCAN_CLOCK_LAG_MS
-        {
-            return Ok(served);
-        }
-        let ticked = self.execute(operation::new(Kind::Tick(Bytes::copy_from_slice(range.start())), None)).await;
-        ticked.map_err(|failure| self.router.misrouted(failure.into(), range.start()))?;
         self.replicas.permit(context, range, None, consistency).await
+    }
+
+    /// Advances the clock of a key's shard to the present.
+    pub async fn log_time(&self, key: &[u8]) -> Result<()> {
+        let ticked = self.execute(operation::new(Kind::Tick(Bytes::copy_from_slice(key)), None)).await;
+        ticked.map(drop).map_err(|failure| self.router.misrouted(failure.into(), key))
     }
 }
 

@@ -80,12 +80,13 @@ pub enum ChunkEnd {
     Reseek,
     /// The chunk is empty, and the other Redis databases come next. They can be large, so the caller seeks past them.
     MappedKeys,
+    /// The chunk is empty, because one of its records is [`Due`](Visibility::Due).
+    Due,
 }
 
 impl RangeReader {
-    /// A scan that skips the records that had expired by `clock_ms`.
-    pub const fn scan(self, clock_ms: u64, archive: Archive) -> ClientScan {
-        let filter = Filter { clock_ms, wall_ms: 0 };
+    /// A scan that skips the records that `filter` hides.
+    pub const fn scan(self, filter: Filter, archive: Archive) -> ClientScan {
         ClientScan { snapshot: None, view: ClientView { ranges: self, filter, archive, has_skipped: false } }
     }
 
@@ -103,6 +104,11 @@ impl RangeReader {
 }
 
 impl ClientScan {
+    /// Whether a chunk can end with [`ChunkEnd::Due`].
+    pub const fn is_lagging(&self) -> bool {
+        self.view.filter.is_lagging()
+    }
+
     /// Starts a step on a blocking thread. The first one takes the snapshot.
     pub fn seek(&mut self, keys: &KeyRange, mut options: ScanOptions, cancel: Arc<Cancel>) -> Result<Chunks<'_>> {
         let (view, is_first, started) = (&mut self.view, self.snapshot.is_none(), Instant::now());
@@ -171,6 +177,10 @@ impl Chunks<'_> {
         while bytes < target && records.len() < most && stubs.len() < STUBS_PER_FETCH {
             let Some((key, found)) = self.scan.next().transpose()? else {
                 end = if self.is_limited && view.has_skipped { ChunkEnd::Reseek } else { ChunkEnd::Last };
+                // The next step has no limit. Reading these records again there costs less than logging the time for a second chunk.
+                if end == ChunkEnd::Reseek && view.filter.is_lagging() {
+                    return Ok(Chunk { records: Vec::new(), bytes: 0, end });
+                }
                 break;
             };
             if key.starts_with(MAPPED_KEYS) {
@@ -183,6 +193,7 @@ impl Chunks<'_> {
                     view.has_skipped = true;
                     continue;
                 }
+                Visibility::Due => return Ok(Chunk { records: Vec::new(), bytes: 0, end: ChunkEnd::Due }),
                 Visibility::Stub if !self.keys_only => stubs.push(records.len()),
                 _ => {}
             }

@@ -168,6 +168,19 @@ fn deadlines_pass_through_an_export_and_a_backup() -> Result<()> {
     cluster.finish()
 }
 
+#[test]
+fn an_export_omits_what_has_expired_in_an_idle_shard() -> Result<()> {
+    let (cluster, mut nodes) = start()?;
+    // No record of the first shard has an expiry, because the hash outlives its field.
+    call(&mut nodes[0], "HSET a kept 1 brief 2; SET z brief PX 1; HPEXPIRE a 1 FIELDS 1 brief")?;
+    std::thread::sleep(Duration::from_millis(5));
+    let file = cluster.directory().join("export.jsonl").display().to_string();
+    cluster.run(&["export", &file])?;
+    let exported = std::fs::read_to_string(&file)?;
+    assert!(exported.contains("kept") && !exported.contains("brief"), "{exported}");
+    cluster.finish()
+}
+
 #[suite::slow]
 #[test]
 fn an_import_from_a_server_keeps_the_ttls_of_fields() -> Result<()> {

@@ -33,13 +33,16 @@ const VALUES_HELD: usize = 3;
 pub type Confirm = Box<dyn FnOnce() -> Result<u64, Status> + Send>;
 
 /// Sends the records from `position` on, and returns their number. If a read fails, `position` is moved past those that were sent.
+///
+/// While the shard's clock lags, any chunk may have a record that has just expired, and a scan cannot start over after its first chunk.
+/// So it then sends only a single, complete chunk without such a record. Otherwise it sends nothing, and returns `None`.
 pub async fn scan(
     plane: &DataPlane,
     position: &mut Position,
     confirm: Confirm,
     mut records: ClientScan,
     sink: &Sink,
-) -> Result<u64, Status> {
+) -> Result<Option<u64>, Status> {
     let cancel = CancelOnDrop(Arc::default());
     let until = sink.snapshot_deadline();
     let mut reader = Box::new(Reader {
@@ -67,7 +70,8 @@ pub async fn scan(
         let outcome;
         (outcome, reader, records) = step.await.map_err(|error| not_started(&error))?;
         match outcome.inspect_err(|_| position.clone_from(&reader.position))? {
-            Step::Done => return Ok(reader.sent),
+            Step::Done => return Ok(Some(reader.sent)),
+            Step::NeedsTime => return Ok(None),
             Step::Paused => {}
             Step::NeedsMemory(bytes) => reader.reserved = Some(sink.reserve(bytes).await?),
         }
@@ -103,6 +107,8 @@ enum Step {
     Paused,
     /// There was no memory for a chunk of this size. The next step reads it again.
     NeedsMemory(usize),
+    /// Nothing was sent, because the shard must log the time first.
+    NeedsTime,
 }
 
 /// The state that passes from step to step.
@@ -128,7 +134,7 @@ impl Reader {
         if self.confirm.is_some() {
             self.lifetime = self.until.saturating_duration_since(started);
         }
-        let options = self.position.options(self.lifetime);
+        let (options, is_lagging) = (self.position.options(self.lifetime), records.is_lagging());
         let mut chunks = records.seek(self.position.keys(), options, Arc::clone(&self.cancel))?;
         if let Some(confirm) = self.confirm.take() {
             self.staleness_ms = confirm()?;
@@ -136,6 +142,9 @@ impl Reader {
         loop {
             let chunk = chunks.read(self.sink.chunk_bytes());
             let Chunk { records, bytes, mut end } = chunk.map_err(|error| self.failed(error))?;
+            if end == ChunkEnd::Due {
+                return Ok(Step::NeedsTime);
+            }
             if end == ChunkEnd::MappedKeys {
                 self.position.pass(&KeyRange::prefix(MAPPED_KEYS), 0);
                 end = if self.position.is_done() { ChunkEnd::Last } else { ChunkEnd::Reseek };
@@ -148,10 +157,14 @@ impl Reader {
                 return Ok(Step::NeedsMemory(bytes));
             };
             self.position.advance(&records);
+            let is_last = end == ChunkEnd::Last || self.position.is_done();
+            if is_lagging && !is_last {
+                return Ok(Step::NeedsTime);
+            }
             self.sent += records.len() as u64;
             let staleness_ms = std::mem::take(&mut self.staleness_ms);
             self.sink.push(v1::ScanResponse { records, staleness_ms }, bytes, held)?;
-            if end == ChunkEnd::Last || self.position.is_done() {
+            if is_last {
                 return Ok(Step::Done);
             }
             if end == ChunkEnd::Reseek || started.elapsed() >= TIME_SLICE || !self.client_keeps_up() {

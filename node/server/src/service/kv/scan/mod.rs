@@ -10,7 +10,7 @@ mod sink;
 
 use std::sync::Arc;
 
-use thermocline_kv::visibility::Archive;
+use thermocline_kv::visibility::{Archive, Filter};
 use thermocline_proto::v1;
 use tonic::{Request, Response, Status};
 
@@ -33,7 +33,7 @@ pub(super) async fn start(
     respond(plane.scans.clone(), deadline, timer, move |sink| async move {
         let mut position = check(&plane, &request)?;
         let _slot = sink.open()?;
-        let records = plane.reader().ranges().scan(0, Archive::default());
+        let records = plane.reader().ranges().scan(Filter::default(), Archive::default());
         local::scan(&plane, &mut position, Box::new(|| Ok(0)), records, &sink).await.map(drop)
     })
     .await

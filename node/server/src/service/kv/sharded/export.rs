@@ -73,7 +73,7 @@ impl ShardPlane {
     ) -> Result<Started, KvError> {
         let mut attempts = Attempts::new(self.router(), context, keys, Access::Read);
         loop {
-            let started = match self.store.dispatcher().scan_permit(context, keys, Consistency::Leader).await {
+            let started = match self.export_permit(context, keys).await {
                 Ok(Served::Here(permit)) => self.snapshot(&attempts, &permit, omit_elements),
                 Ok(Served::Elsewhere(leader)) => {
                     Box::pin(self.open_export(&mut attempts, leader, omit_elements, deadline)).await
@@ -85,6 +85,20 @@ impl ShardPlane {
                 started => return started,
             }
         }
+    }
+
+    /// An export cannot start over when it meets a record or a field that has just expired, so it logs the time first.
+    async fn export_permit(&self, context: &Context, keys: &KeyRange) -> Result<Served<Permit>, KvError> {
+        let dispatcher = self.store.dispatcher();
+        let served = dispatcher.scan_permit(context, keys, Consistency::Leader).await?;
+        let Served::Here(permit) = &served else { return Ok(served) };
+        let filter = self.replicas().filter(permit);
+        // The ledger's last expiry does not cover hash fields. A shard without a clock has had no TTL of either kind.
+        if filter.clock_ms == 0 || !filter.is_lagging() {
+            return Ok(served);
+        }
+        dispatcher.log_time(keys.start()).await?;
+        dispatcher.scan_permit(context, keys, Consistency::Leader).await
     }
 
     fn snapshot(&self, attempts: &Attempts<'_>, permit: &Permit, omit_elements: bool) -> Result<Started, KvError> {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use futures::TryFutureExt;
 use thermocline_engine::KeyRange;
+use thermocline_kv::visibility::Filter;
 use thermocline_kv::{Access, Attempts, Context, ErrorKind, KvError, Permit, Served, with_routes};
 use thermocline_proto::v1::kv_client::KvClient;
 use thermocline_proto::{FIRST_OWN_KEY, v1};
@@ -70,14 +71,10 @@ fn visible(position: Position, context: &Context) -> Result<Position, Rejection>
 }
 
 impl Call {
-    async fn permit(&self, keys: &KeyRange) -> Result<Served<Permit>, KvError> {
-        self.plane.store.dispatcher().scan_permit(&self.context, keys, self.consistency).await
-    }
-
     async fn in_one_shard(&self, mut position: Position) -> Result<(), Status> {
         let keys = position.keys().clone();
-        if let Served::Here(permit) = self.permit(&keys).await? {
-            return Ok(self.read_local(permit, &mut position).await.map(drop)?);
+        if let Served::Here(_) = self.scan_here(&mut position).await? {
+            return Ok(());
         }
         let route = self.plane.router().locate(&self.context, keys.start()).await;
         let status = Status::unavailable("this node is not the shard's leader; send the scan to the leader");
@@ -112,11 +109,9 @@ impl Call {
         let mut attempts = Attempts::new(self.plane.router(), &self.context, part, Access::Read);
         let before = position.keys().clone();
         loop {
-            let outcome = match self.permit(part).await {
-                Ok(Served::Here(permit)) => {
-                    let mut rest = position.within(part.clone());
-                    self.read_local(permit, &mut rest).await.inspect_err(|_| position.follow(&rest))
-                }
+            let mut rest = position.within(part.clone());
+            let outcome = match self.scan_here(&mut rest).await.inspect_err(|_| position.follow(&rest)) {
+                Ok(Served::Here(records)) => Ok(records),
                 Ok(Served::Elsewhere(leader)) => {
                     Box::pin(self.relay(&mut attempts, leader, position)).await.map(|()| 0)
                 }
@@ -144,11 +139,36 @@ impl Call {
     }
 
     /// Returns the number of records. After an error without effect, the scan can resume from `position`.
-    async fn read_local(&self, permit: Permit, position: &mut Position) -> Result<u64, KvError> {
+    async fn scan_here(&self, position: &mut Position) -> Result<Served<u64>, KvError> {
+        let (dispatcher, mut has_logged_time) = (self.plane.store.dispatcher(), false);
+        loop {
+            let permit = match dispatcher.scan_permit(&self.context, position.keys(), self.consistency).await? {
+                Served::Here(permit) => permit,
+                Served::Elsewhere(leader) => return Ok(Served::Elsewhere(leader)),
+            };
+            let mut filter = self.plane.replicas().filter(&permit);
+            if has_logged_time || permit.resident.ledger().last_expiry_ms() <= filter.clock_ms {
+                filter = filter.without_wall_clock();
+            }
+            if let Some(records) = self.read_local(permit, filter, position).await? {
+                return Ok(Served::Here(records));
+            }
+            Box::pin(dispatcher.log_time(position.keys().start())).await?;
+            has_logged_time = true;
+        }
+    }
+
+    /// `None` if the shard must log the time first.
+    async fn read_local(
+        &self,
+        permit: Permit,
+        filter: Filter,
+        position: &mut Position,
+    ) -> Result<Option<u64>, KvError> {
         let (replicas, permit, start) = (self.plane.replicas(), Arc::new(permit), position.keys().start().to_vec());
         replicas.count_read(&self.context, &permit, [start.as_slice()]);
         let archive = self.plane.store.archived().clone();
-        let records = self.plane.store.ranges().scan(replicas.filter(&permit).clock_ms, archive);
+        let records = self.plane.store.ranges().scan(filter, archive);
         let (plane, confirmed) = (Arc::clone(&self.plane), Arc::clone(&permit));
         let confirm = Box::new(move || Ok(plane.replicas().confirm(&confirmed, &start)?));
         let scanned = tokio::select! {
