@@ -14,6 +14,12 @@ fn bulk() -> Vec<Change> {
     (0..5000).map(|index| put(format!("bulk/{index}"), 1, "value")).collect()
 }
 
+/// The name of a block's file starts with its height.
+fn stored_heights(cell: &Cell, seat: usize) -> Vec<u64> {
+    let paths = files::list(&cell.disk(seat)[1].join("blocks")).unwrap();
+    paths.iter().filter_map(|path| path.file_name()?.to_str()?.split_once('-')?.0.parse().ok()).collect()
+}
+
 async fn wipe(cell: &mut Cell, seat: usize) {
     cell.stop(seat).await;
     cell.disk(seat).iter().for_each(|directory| files::remove(directory).unwrap());
@@ -111,8 +117,13 @@ async fn storage_is_bounded_and_a_validator_behind_it_transfers_only_new_rows() 
     cell.write(25).await;
     let count = |path| files::list(&cell.disk(1)[1].join(path)).unwrap().len();
     until("old blocks and votes are deleted", || count("blocks") < 40 && count("journals/1/votes") < 20).await;
+    let needed = *stored_heights(&cell, 0).iter().max().unwrap() + 1;
+    let is_pruned = |seat| stored_heights(&cell, seat).iter().all(|height| *height > needed);
+    until("no peer has the block that seat 0 needs next", || (1..4).all(is_pruned)).await;
 
     cell.start(0);
+    // A validator that is slightly behind is active already.
+    until("seat 0 has passed the gap", || cell.validator(0).state.height() > needed).await;
     cell.declare(1).await;
     let transferred = cell.validator(0).statistics().transferred_bytes;
     assert!((1..10_000).contains(&transferred), "{transferred}");
