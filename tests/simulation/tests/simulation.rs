@@ -152,17 +152,18 @@ fn invariants_hold_for_seeds_that_nobody_has_tried() {
 #[suite::long]
 #[test]
 fn bugs_are_found_by_some_seed() {
+    /// Any change to the replicas changes what a seed does, and only about one seed in 30 finds the rarest bug.
+    const SEEDS: u64 = 200;
     for flaw in Flaw::ALL {
         // The search starts at a seed that is known to find the bug.
         let first = match flaw.name() {
             "reads-without-quorum" => 10,
-            "retries-forgotten" => 5,
+            "retries-forgotten" => 6,
+            "clock-misses-pauses" => 21,
             _ => 1,
         };
-        let found = (first..=12)
-            .chain(1..first)
-            .map(|seed| Run::of(seed, SECONDS, Some(flaw), &[]))
-            .find(|run| run.status == 1);
+        let found =
+            (first..first + SEEDS).map(|seed| Run::of(seed, SECONDS, Some(flaw), &[])).find(|run| run.status == 1);
         let found = found.unwrap_or_else(|| panic!("nobody found {}", flaw.name()));
         let violation = found.said.lines().find(|line| line.starts_with("violation")).unwrap_or_default();
         println!("{}: seed {}: {violation}", flaw.name(), found.figures["seed"]);
