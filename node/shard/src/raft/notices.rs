@@ -23,9 +23,10 @@ use crate::command::Command;
 const LINGER: Duration = Duration::from_millis(20);
 /// Under load, a follower learns of commits and applies them at this interval ...
 const APPLY_INTERVAL: Duration = Duration::from_millis(250);
-/// ... or once it has been sent a full batch. A larger one would save nothing more, and drop out of the log's cache.
+/// ... or once it has been sent a full batch. Locks that end within a batch are never stored, but a larger batch would
+/// drop out of the log's cache.
 const BATCH_ENTRIES: usize = 32;
-const BATCH_BYTES: usize = 256 << 10;
+const BATCH_BYTES: usize = 512 << 10;
 /// A notice follows the last announced commit by at least this long. Until then, entries are likely to come and replace it.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(400);
 /// For this long after a follower read, notices only linger. A read also waits for commits beyond its read index: the release of a
