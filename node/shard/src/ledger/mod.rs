@@ -1,7 +1,7 @@
 //! The ledger: a shard's clock, transaction locks and commit decisions.
 //!
 //! `state` is the replicated part, which the state machine owns. [`Ledger`] is the copy for readers and proposers. The machine
-//! updates it after each store write, so a lock that is gone from it has its changes in the store.
+//! updates it after each batch, so a lock that is gone from it has its changes in the store.
 
 mod committed;
 mod script_ranges;
@@ -62,7 +62,7 @@ pub(crate) enum Unfinished {
     Decided(wire::Decision),
 }
 
-/// A replica's ledger as of its last store write.
+/// A replica's ledger as of its last batch.
 #[derive(Debug, Default)]
 pub struct Ledger {
     /// The range is here too: a split takes locks away before the shard's view changes.
@@ -195,7 +195,7 @@ impl Ledger {
         self.published.read().0.lock_of(key).is_some()
     }
 
-    /// The number of store writes that have taken or released a lock.
+    /// The number of batches that have taken or released a lock.
     pub(crate) fn lock_changes(&self) -> u64 {
         self.lock_changes.load(Ordering::Relaxed)
     }

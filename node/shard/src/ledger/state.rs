@@ -251,17 +251,29 @@ impl LedgerState {
         sets
     }
 
-    /// Updates a copy once the changes are stored. Returns whether any lock changed.
-    pub(super) fn copy_changes_to(&mut self, copy: &mut Self) -> bool {
-        (self.stored_header, copy.header) = (self.header, self.header);
-        for key in std::mem::take(&mut self.changed_decisions) {
-            match self.decisions.get(&key) {
-                Some(decision) => copy.decisions.insert(key, decision.clone()),
-                None => copy.decisions.remove(&key),
-            };
-        }
+    /// Whether the next store write would include a set of locks, with their values.
+    pub(crate) fn has_unstored_lock_set(&self) -> bool {
+        let mut sets = self.locks.values().filter_map(|shared| set_of(&shared.lock));
+        !self.changed_lock_sets.is_empty() && sets.any(|set| self.changed_lock_sets.contains(&set))
+    }
+
+    /// Notes that the store has the changed records. They must have been published.
+    pub(crate) fn mark_stored(&mut self) {
+        self.stored_header = self.header;
         self.changed_lock_records.clear();
         self.changed_lock_sets.clear();
+        self.changed_decisions.clear();
+    }
+
+    /// Updates a copy. Returns whether any lock changed.
+    pub(super) fn copy_changes_to(&mut self, copy: &mut Self) -> bool {
+        copy.header = self.header;
+        for key in &self.changed_decisions {
+            match self.decisions.get(key) {
+                Some(decision) => copy.decisions.insert(key.clone(), decision.clone()),
+                None => copy.decisions.remove(key),
+            };
+        }
         let changed = std::mem::take(&mut self.changed_locks);
         for key in &changed {
             copy.set_lock(key, self.locks.get(key).cloned());

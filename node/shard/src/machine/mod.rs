@@ -187,6 +187,8 @@ pub struct Machine<S> {
     /// Empty on a witness.
     ledger: LedgerState,
     published: Arc<Ledger>,
+    /// Entries that are applied and published, but not stored. The next batch continues it.
+    deferred: Batch,
     jobs: Jobs,
     hashes: Arc<Hashes>,
     recording: Recording,
@@ -217,6 +219,7 @@ impl<S: ShardStore> Machine<S> {
         let (mut ledger, published) =
             (records::decode_ledger(replica, &sessions).map_err(wrong)?, Arc::<Ledger>::default());
         published.publish(&mut ledger, descriptor.as_ref().map(|descriptor| &descriptor.range));
+        ledger.mark_stored();
         let mut node_sessions = records::decode_node_sessions(replica, &sessions).map_err(wrong)?;
         // The store has them already.
         drop(node_sessions.take_changes(&[]));
@@ -233,6 +236,7 @@ impl<S: ShardStore> Machine<S> {
             node_sessions,
             ledger,
             published,
+            deferred: Batch::default(),
             jobs,
             hashes,
             recording: Recording::default(),
@@ -279,7 +283,7 @@ impl<S: ShardStore> Machine<S> {
         &self.hashes
     }
 
-    /// The shard's clock and locks as of the last store write.
+    /// The shard's clock and locks as of the last batch.
     pub const fn ledger(&self) -> &Arc<Ledger> {
         &self.published
     }
@@ -304,7 +308,9 @@ impl<S: ShardStore> Machine<S> {
             return Ok(steps.iter().map(|_| Applied::Nothing).collect());
         }
         let mut applied = Vec::with_capacity(steps.len());
-        let mut batch = Batch::default();
+        let mut batch = std::mem::take(&mut self.deferred);
+        // Snapshots and purges wait for other entries to reach the store.
+        let mut are_operations = true;
         for step in steps {
             let (replica, index) = (self.replica, step.index);
             // A witness has no data for operations to change.
@@ -314,6 +320,7 @@ impl<S: ShardStore> Machine<S> {
             if let Some(membership) = step.membership {
                 batch.records.push((key(MEMBERSHIP, replica), Some(membership)));
             }
+            are_operations &= matches!(decoded, Some(Decoded::Effects(_)));
             let (entry, resets_clock) = ((index, step.election), matches!(decoded, Some(Decoded::ClockReset(_))));
             let done = match decoded {
                 Some(Decoded::Command(command)) => self.apply_command(entry, command, group, &mut batch)?,
@@ -349,7 +356,11 @@ impl<S: ShardStore> Machine<S> {
                 self.write(&mut batch)?;
             }
         }
-        self.write(&mut batch)?;
+        if are_operations && self.may_defer(&batch) {
+            self.defer(batch);
+        } else {
+            self.write(&mut batch)?;
+        }
         self.sync_refusals()?;
         Ok(applied)
     }

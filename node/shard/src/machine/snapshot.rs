@@ -9,6 +9,7 @@ use super::records::{
     decode_residence, encode_residence, key, replica_of,
 };
 use super::store::{Exported, ExportedData, ShardStore};
+use super::writing::Batch;
 use super::{Machine, MachineError};
 use crate::job::Jobs;
 use crate::session::Sessions;
@@ -140,6 +141,8 @@ impl<S: ShardStore> Machine<S> {
         self.ledger.replace(ledger);
         self.published.clear_watches();
         self.publish_ledger();
+        self.ledger.mark_stored();
+        self.deferred = Batch::default();
         self.jobs.clone_from(&snapshot.jobs);
         self.awaits_snapshot = false;
         Ok(installed)

@@ -46,6 +46,23 @@ impl<S: ShardStore> Machine<S> {
         }
     }
 
+    /// Whether the store would get only the ledger, with values that are staged in locks. If their transaction finishes before the
+    /// shard's next write, they are written once instead of twice.
+    pub(super) fn may_defer(&self, batch: &Batch) -> bool {
+        let is_empty = batch.overlay.changes.is_empty() && batch.records.is_empty();
+        is_empty && !self.has_refused && self.ledger.has_unstored_lock_set()
+    }
+
+    /// Publishes a batch, and leaves storing it to the next write. A restart meanwhile replays its entries, as after a power loss.
+    pub(super) fn defer(&mut self, mut batch: Batch) {
+        let recorded = std::mem::take(&mut batch.recorded);
+        if let Some((position, recorder)) = self.position().zip(self.recording.recorder.as_mut()) {
+            recorder.append(position, recorded);
+        }
+        self.publish_ledger();
+        self.deferred = batch;
+    }
+
     /// Writes a batch, and leaves it empty.
     pub(super) fn write(&mut self, batch: &mut Batch) -> Result<(), MachineError> {
         let Batch { overlay, mut recorded, mut records, time_passed, applied } = std::mem::take(batch);
@@ -72,6 +89,7 @@ impl<S: ShardStore> Machine<S> {
         self.published.invalidate_watches(overlay.written_keys());
         // Last: a transaction is acknowledged while it holds its locks, so a watch that finds them gone must find its frame.
         self.publish_ledger();
+        self.ledger.mark_stored();
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 mod attempts;
 mod cuts;
+mod deferral;
 mod effects;
 
 use std::sync::Arc;
@@ -59,7 +60,8 @@ impl<S: ShardStore> Shard<S> {
     fn apply(&mut self, command: Bytes) {
         self.index += 1;
         let election = Election { term: 1, leader: self.machine.replica() };
-        let step = Step { index: self.index, election, command: Some(command), applied: "at".into(), membership: None };
+        let applied = self.index.to_string().into();
+        let step = Step { index: self.index, election, command: Some(command), applied, membership: None };
         self.machine.apply(vec![step], &AnyMembers).unwrap();
     }
 
@@ -267,6 +269,7 @@ fn a_delayed_prepare_does_not_apply_a_change_twice() {
 fn the_feed_has_each_step_of_a_transaction_under_its_own_version() {
     let mut shard = Shard::begun(MemoryStore::default());
     let version = shard.version_of(prepare_steps(&[("a", 0), ("a", 1), ("a", 5000), ("b", 1)]));
+    shard.run(put("c", 0));
     let (mut shard, journal, decided) = (shard.reopened(LEFT), Arc::new(Journal::new(1 << 20)), 1 << 30);
     shard.machine.record_in(Arc::clone(&journal), shard.index).unwrap();
     let (mut cursor, mut page) = (Cursor::new(Span::ALL, shard.machine.position().unwrap()), Page::new(1 << 20, false));
@@ -292,13 +295,16 @@ fn the_locks_of_steps_share_a_record_that_follows_a_split_and_a_snapshot() {
     let transaction = wire::TransactionId { anchor: "a".into(), version };
     let Kind::Prepare(steps) = prepare_steps(&[("a", 1), ("x", 1), ("y", 2)]) else { panic!("not a prepare") };
     shard.version_of(Kind::Prepare(wire::Prepare { transaction: Some(transaction.clone()), ..steps }));
+    shard.run(put("b", 0));
     assert_eq!(stored(&shard, LEFT), (1, 3));
 
     let split = Split { at: "m".into(), epoch: Epoch(1), right: ShardId(2), replicas: vec![(LEFT, RIGHT)] };
     shard.apply(Command::Split(split).encode());
     assert_eq!([stored(&shard, LEFT), stored(&shard, RIGHT)], [(1, 1), (1, 2)]);
     let mut moved = Shard::begun(MemoryStore::default());
-    moved.version_of(prepare_steps(&[("outdated", 1)]));
+    for kind in [prepare_steps(&[("outdated", 1)]), put("b", 0), prepare_steps(&[("outdated and deferred", 1)])] {
+        moved.version_of(kind);
+    }
     moved.machine.install(&Snapshot::take(&**shard.machine.store(), RIGHT, Role::Data).unwrap()).unwrap();
     shard.finish(&transaction, 1 << 30);
     assert_eq!([stored(&shard, LEFT), stored(&moved, LEFT)], [(0, 0), (1, 2)]);
