@@ -142,7 +142,7 @@ async fn a_copy_goes_on_where_it_was_when_the_node_that_gets_it_has_started_agai
         let (copies, _) = arriving(&cluster, 3);
         // Another leader sends a copy of its own.
         let goes_on = copies.is_empty() || copies == begun || cluster.leader(FIRST).await != leader;
-        assert!(goes_on, "it was begun anew: {copies:?} after {begun:?}");
+        assert!(goes_on, "the copy restarted: {copies:?} after {begun:?}");
         cluster.is_done(FIRST, job).await
     })
     .await;
