@@ -8,8 +8,8 @@ use thermocline_proto::v1::{self, kv_client::KvClient};
 use tonic::Code;
 
 use super::{
-    KEYS, VALUE_BYTES, advised_deletes, append, await_healing, check_all, fill, fill_both, flip, get, key, move_to,
-    plain_client, scrub, value, write_if_exists,
+    KEYS, VALUE_BYTES, advised_deletes, append, await_healing, check_all, fill, fill_both, flip, get, is_freed, key,
+    move_to, plain_client, scrub, value, write_if_exists,
 };
 
 /// Waits until a key is reported as lost with its range, and returns the lost keys near it. All others must be right.
@@ -44,8 +44,8 @@ async fn a_corrupt_block_of_the_only_replica_costs_only_its_own_keys() -> Result
     assert_eq!(write_if_exists(&mut plain, 400).await.unwrap_err().code(), Code::DataLoss);
     assert!(write_if_exists(&mut plain, 100).await?);
     let lost = lost_around(&mut plain, 400).await?;
-    eventually("the file is gone", async || {
-        ensure!(!files[0].exists());
+    eventually("the file is freed", async || {
+        ensure!(is_freed(&files[0]));
         Ok(())
     })
     .await?;

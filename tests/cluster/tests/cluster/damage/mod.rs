@@ -5,8 +5,9 @@ mod patch;
 mod rebuild;
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -88,10 +89,15 @@ fn advised_deletes(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(advice.lines().filter_map(|line| line.strip_prefix("  thermoctl ")).map(str::to_owned).collect())
 }
 
-/// Waits until the files are deleted, and no node knows of any damage.
+/// Whether an SST file is deleted or truncated. If a read overlaps its rewrite, its name stays until the next flush or compaction.
+pub(crate) fn is_freed(file: &Path) -> bool {
+    fs::metadata(file).map_or_else(|error| error.kind() == ErrorKind::NotFound, |found| found.len() == 0)
+}
+
+/// Waits until the files are freed, and no node knows of any damage.
 fn await_healing(cluster: &Cluster, files: &[PathBuf]) -> Result<()> {
     until("the damage is gone", || {
-        ensure!(files.iter().all(|file| !file.exists()), "one of {files:?} still exists");
+        ensure!(files.iter().all(|file| is_freed(file)), "one of {files:?} still has data");
         let (code, report) = scrub(cluster, &["--status"])?;
         ensure!(code == Some(0), "{report}");
         Ok(())

@@ -7,8 +7,8 @@ use thermocline_harness::{Cluster, NODES, Spec, until};
 use thermocline_proto::v1;
 
 use super::{
-    KEYS, VALUE_BYTES, append, await_healing, check_all, fill_both, flip, get, key, move_to, plain_client, scrub,
-    value, write_if_exists,
+    KEYS, VALUE_BYTES, append, await_healing, check_all, fill_both, flip, get, is_freed, key, move_to, plain_client,
+    scrub, value, write_if_exists,
 };
 
 fn rebuilds(cluster: &Cluster) -> Result<f64> {
@@ -127,7 +127,7 @@ async fn the_scrub_finds_and_repairs_blocks_that_nobody_reads() -> Result<()> {
     cluster.kill(&follower)?;
     let files = flip(&cluster, &follower, "hot", 500)?;
     until("the background scrub has had the replica rebuilt", || {
-        ensure!(files.iter().all(|file| !file.exists()) && rebuilds(&cluster)? >= 1.0, "{files:?}");
+        ensure!(files.iter().all(|file| is_freed(file)) && rebuilds(&cluster)? >= 1.0, "{files:?}");
         Ok(())
     })?;
     assert!(cluster.metric(&follower, "thermocline_corrupt_files_total")? >= 1.0);

@@ -11,7 +11,7 @@ use thermocline_upgrade::fixture::{self, Addresses};
 use tonic::Code;
 
 use super::EXPECTED;
-use crate::damage::{get, key, plain_client, scrub, value};
+use crate::damage::{get, is_freed, key, plain_client, scrub, value};
 
 const KEYS: usize = 60;
 
@@ -70,7 +70,7 @@ pub(super) async fn record(archive: &Path) -> Result<()> {
     cluster.start_supervisor()?;
     let loss = Loss::of(&cluster).await?;
     ensure!((1..KEYS).contains(&loss.keys.len()), "{loss:?}");
-    until("the corrupt file is rewritten", || (!file.exists()).then_some(()).context("it still exists"))?;
+    until("the corrupt file is rewritten", || is_freed(&file).then_some(()).context("it still has data"))?;
     cluster.down()?;
     std::fs::write(cluster.directory().join(EXPECTED), serde_json::to_vec(&loss)?)?;
     fixture::pack(&cluster.site, &[], archive)?;
