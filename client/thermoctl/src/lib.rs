@@ -10,6 +10,7 @@ pub mod args;
 mod cli;
 mod command;
 mod context;
+mod end_marker;
 mod error;
 mod exit_code;
 mod home;
@@ -41,17 +42,21 @@ import: --prefix-base64).
 ";
 
 /// Runs a command line, `arguments[0]` being the program's name, and returns how it ended.
-pub fn run(arguments: Vec<OsString>) -> ExitCode {
+pub fn run(mut arguments: Vec<OsString>) -> ExitCode {
     if is_kubectl_plugin(arguments.first()) {
         return plugin::parse(arguments).map_or_else(|error| explained(&error), |parsed| ended(plugin::run(parsed)));
     }
-    match parse(arguments) {
+    let marker = end_marker::take(&mut arguments);
+    let code = match parse(arguments) {
         Ok((arguments, added)) => {
             start_log(arguments.global.verbose);
             ended(command::run(arguments, &added))
         }
         Err(error) => explained(&error),
-    }
+    };
+    // A failed command has no complete output, even if its exit code is lost.
+    let marker = marker.filter(|_| matches!(code, ExitCode::Success | ExitCode::Partial));
+    ended(marker.as_deref().map_or(Ok(()), end_marker::send).map(|()| code).map_err(CommandError::output))
 }
 
 /// The complete command line.

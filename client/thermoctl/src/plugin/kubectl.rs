@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::Value;
 
 use crate::relay::Settings;
-use crate::{CommandError, ExitCode};
+use crate::{CommandError, ExitCode, end_marker};
 
 /// A `kubectl` for one namespace.
 pub struct Kubectl {
@@ -46,6 +46,21 @@ impl Kubectl {
     /// Runs it as if it had been typed; its exit code.
     pub(super) fn typed(&self, arguments: &[&str]) -> Result<Option<i32>, CommandError> {
         Ok(self.command(arguments).status().map_err(not_started)?.code())
+    }
+
+    /// As [`Self::typed`], but it does not succeed unless the output ends with `marker`, which it removes.
+    pub(super) fn until_marker(&self, arguments: &[&str], marker: &str) -> Result<Option<i32>, CommandError> {
+        let (reader, writer) = io::pipe().map_err(not_started)?;
+        let mut child = self.command(arguments).stdin(Stdio::piped()).stdout(writer).spawn().map_err(not_started)?;
+        let copied = end_marker::copy_until(marker, reader, io::stdout().lock());
+        // Waiting closes the input, which lets the command in the pod exit.
+        let status = child.wait().map_err(not_started)?;
+        if !copied.map_err(CommandError::output)? && status.success() {
+            let detail =
+                "the output is truncated, because the connection closed early; run the command again".to_owned();
+            return Err(CommandError::Fleet { attempted: "kubectl exec".to_owned(), detail, code: ExitCode::Failed });
+        }
+        Ok(status.code())
     }
 
     /// As [`Self::typed`], with `settings` on its standard input.

@@ -47,6 +47,6 @@ pub fn run(arguments: Arguments) -> Result<ExitCode, CommandError> {
         Command::Drain { node, cancel } => store::drain(&kubectl, printer, &node, cancel),
         Command::Report { file } => report::run(&kubectl, printer, &file),
         Command::Completion { shell } => completion_of(printer, Arguments::command(), shell, PLUGIN),
-        Command::InPod(words) => store::run_in_pod(&kubectl, store.as_deref(), output, &words),
+        Command::InPod(words) => store::run_in_pod(&kubectl, store.as_deref(), printer, &words),
     }
 }

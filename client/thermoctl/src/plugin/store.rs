@@ -9,10 +9,10 @@ use thermocline_crds::v1alpha1::LAYER_LABEL;
 use super::kubectl::Kubectl;
 use crate::args::{Command, added::AddedOptions};
 use crate::cli::{AnyCommand, AuthorityCommand};
-use crate::output::{Format, Printer};
+use crate::output::Printer;
 use crate::relay::Settings;
 use crate::transfer::FileFormat;
-use crate::{CommandError, ExitCode, PROGRAM};
+use crate::{CommandError, ExitCode, PROGRAM, end_marker};
 
 pub(super) fn drain(kubectl: &Kubectl, printer: Printer, node: &str, cancel: bool) -> Result<ExitCode, CommandError> {
     let patch = format!(r#"{{"spec":{{"offline":{}}}}}"#, !cancel);
@@ -49,11 +49,14 @@ const IN_POD: [&str; 23] = [
     "authority",
 ];
 
+/// Commands that read no input, and whose output users save.
+const SAVED: [&str; 4] = ["export", "scan", "get", "heat"];
+
 /// Runs a command of `thermoctl` where the nodes can be reached, with this terminal.
 pub(super) fn run_in_pod(
     kubectl: &Kubectl,
     store: Option<&str>,
-    format: Format,
+    printer: Printer,
     words: &[String],
 ) -> Result<ExitCode, CommandError> {
     let [command, rest @ ..] = words else {
@@ -98,7 +101,17 @@ pub(super) fn run_in_pod(
     // A service mesh may inject its proxy as the first container, which kubectl would choose.
     let mut arguments =
         vec!["exec", if terminal { "-it" } else { "-i" }, pod, "--container=node", "--", "/bin/thermoctl"];
-    arguments.extend(["--endpoints", &endpoints, "--output", format.name()]);
+    let marker = format!("{:032x}", rand::random::<u128>());
+    let flag = format!("{}{marker}", end_marker::FLAG);
+    let is_saved = SAVED.contains(&command.as_str()) && !std::io::stdout().is_terminal();
+    // Before 0.3.0, thermoctl rejects the flag.
+    let probe = [&arguments[..], &[&flag, "--version"]].concat();
+    let is_marked = is_saved && kubectl.text(&probe).is_ok_and(|version| version.ends_with(&marker));
+    if is_saved && !is_marked {
+        printer.warn(&format!("warning: cannot detect truncated output from {pod}; that needs version 0.3.0 or later"));
+    }
+    arguments.extend(is_marked.then_some(flag.as_str()));
+    arguments.extend(["--endpoints", &endpoints, "--output", printer.format.name()]);
     arguments.push(command);
     // The flag must follow the subcommand of `authority`.
     let flag_at = if authority.is_some() { rest.iter().take_while(|word| *word != "--").count() } else { 0 };
@@ -108,6 +121,7 @@ pub(super) fn run_in_pod(
     // kubectl ends with the exit code of what ran in the pod.
     Ok(ExitCode::of(match relayed {
         Some((settings, asks)) => kubectl.relaying(&arguments, settings, asks)?,
+        None if is_marked => kubectl.until_marker(&arguments, &marker)?,
         None => kubectl.typed(&arguments)?,
     }))
 }

@@ -3,6 +3,7 @@
 
 mod command_line;
 mod partly_done;
+mod plugin;
 #[path = "../../../tests/client/shards/scripted.rs"]
 #[allow(dead_code)] // Shared with the client's tests.
 mod scripted;

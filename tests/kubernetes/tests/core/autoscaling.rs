@@ -73,5 +73,6 @@ fn a_pool_expands_its_volumes_then_adds_a_node_and_its_manifests_undo_neither() 
     assert_eq!(place.nodes(), ["main-0", "main-1", "main-2", "main-3"]);
     assert_eq!(requests(&place), "20Mi 20Mi 20Mi 20Mi");
     assert_eq!(place.field("storagepool/main", "{.spec.replicas} {.metadata.generation}"), "3 1");
-    place.holds(&lines.concat());
+    // Plain `kubectl exec` may truncate output of this size.
+    Place::assert_records(&place.plugin(&["export", "-", "--prefix", "k/"]), &lines.concat());
 }

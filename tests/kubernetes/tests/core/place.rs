@@ -261,17 +261,16 @@ impl Place {
 
     /// Fails where a record is missing or different.
     pub fn holds(&self, lines: &str) {
-        let told = self.thermoctl(&["export", "--prefix", "k/"], "");
+        Self::assert_records(&self.thermoctl(&["export", "--prefix", "k/"], ""), lines);
+    }
+
+    /// Compares the keys and values of two exports.
+    pub fn assert_records(told: &str, lines: &str) {
         let parsed = |text: &str| -> Vec<(serde_json::Value, serde_json::Value)> {
             let lines = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("a record"));
             lines.map(|record| (record["key"].clone(), record["value"].clone())).collect()
         };
-        assert!(
-            parsed(&told) == parsed(lines),
-            "{} records instead of {}",
-            told.lines().count(),
-            lines.lines().count()
-        );
+        assert!(parsed(told) == parsed(lines), "{} records instead of {}", told.lines().count(), lines.lines().count());
     }
 
     /// `kubectl`, for this namespace.

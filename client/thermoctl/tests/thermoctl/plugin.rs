@@ -1,0 +1,39 @@
+//! The kubectl plugin, with a `kubectl` whose `exec` runs this `thermoctl` locally.
+
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Output};
+
+const THERMOCTL: &str = env!("CARGO_BIN_EXE_thermoctl");
+const OBJECTS: &str =
+    r#"{"items":[{"metadata":{"name":"demo"},"status":{"conditions":[{"type":"Ready","status":"True"}]}}]}"#;
+const INTACT: &str = r#""$THERMOCTL" "$@""#;
+
+/// Runs `export --help`, which needs no cluster. `exec` is the shell command that stands for the pod and its stream.
+fn export(exec: &str) -> Output {
+    let directory = tempfile::tempdir().unwrap();
+    let kubectl = directory.path().join("kubectl");
+    let script = format!(
+        "#!/bin/sh\n[ \"$1\" = exec ] || exec echo '{OBJECTS}'\nwhile [ \"$1\" != /bin/thermoctl ]; do shift; done\nshift\n{exec}\n"
+    );
+    std::fs::write(&kubectl, script).unwrap();
+    std::fs::set_permissions(&kubectl, PermissionsExt::from_mode(0o755)).unwrap();
+    let mut plugin = Command::new(THERMOCTL);
+    plugin.arg0("kubectl-thermocline").args(["export", "--help"]).env("THERMOCTL", THERMOCTL);
+    plugin.env("PATH", format!("{}:/usr/bin:/bin", directory.path().display())).output().unwrap()
+}
+
+#[test]
+fn truncated_output_fails_and_complete_output_is_unchanged() {
+    let expected = Command::new(THERMOCTL).args(["export", "--help"]).output().unwrap().stdout;
+    let complete = export(INTACT);
+    assert!(complete.status.success() && complete.stdout == expected && complete.stderr.is_empty(), "{complete:?}");
+
+    let truncated = export(&format!("{INTACT} </dev/null | head -c 200"));
+    assert_eq!(truncated.status.code(), Some(1), "{truncated:?}");
+    assert!(String::from_utf8_lossy(&truncated.stderr).contains("truncated"), "{truncated:?}");
+
+    let released = export(&format!("case $1 in --end-marker=*) exit 2;; esac; {INTACT}"));
+    assert!(released.status.success() && released.stdout == expected, "{released:?}");
+    assert!(String::from_utf8_lossy(&released.stderr).contains("cannot detect"), "{released:?}");
+}
