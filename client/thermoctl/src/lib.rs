@@ -54,9 +54,8 @@ pub fn run(mut arguments: Vec<OsString>) -> ExitCode {
         }
         Err(error) => explained(&error),
     };
-    // A failed command has no complete output, even if its exit code is lost.
-    let marker = marker.filter(|_| matches!(code, ExitCode::Success | ExitCode::Partial));
-    ended(marker.as_deref().map_or(Ok(()), end_marker::send).map(|()| code).map_err(CommandError::output))
+    let Some(marker) = marker else { return code };
+    ended(end_marker::send(&marker, code).map(|()| code).map_err(CommandError::output))
 }
 
 /// The complete command line.

@@ -48,19 +48,26 @@ impl Kubectl {
         Ok(self.command(arguments).status().map_err(not_started)?.code())
     }
 
-    /// As [`Self::typed`], but it does not succeed unless the output ends with `marker`, which it removes.
+    /// Runs it without input or output, and returns its exit code.
+    pub(super) fn probe(&self, arguments: &[&str]) -> Result<ExitCode, CommandError> {
+        let output = self.command(arguments).stdin(Stdio::null()).output().map_err(not_started)?;
+        Ok(ExitCode::of(output.status.code()))
+    }
+
+    /// As [`Self::typed`], but it removes `marker` from the output, and returns the exit code that follows it.
     pub(super) fn until_marker(&self, arguments: &[&str], marker: &str) -> Result<Option<i32>, CommandError> {
         let (reader, writer) = io::pipe().map_err(not_started)?;
         let mut child = self.command(arguments).stdin(Stdio::piped()).stdout(writer).spawn().map_err(not_started)?;
         let copied = end_marker::copy_until(marker, reader, io::stdout().lock());
         // Waiting closes the input, which lets the command in the pod exit.
         let status = child.wait().map_err(not_started)?;
-        if !copied.map_err(CommandError::output)? && status.success() {
+        let code = copied.map_err(CommandError::output)?;
+        if code.is_none() && status.success() {
             let detail =
                 "the output is truncated, because the connection closed early; run the command again".to_owned();
             return Err(CommandError::Fleet { attempted: "kubectl exec".to_owned(), detail, code: ExitCode::Failed });
         }
-        Ok(status.code())
+        Ok(code.map(i32::from).or(status.code()))
     }
 
     /// As [`Self::typed`], with `settings` on its standard input.

@@ -103,10 +103,13 @@ pub(super) fn run_in_pod(
         vec!["exec", if terminal { "-it" } else { "-i" }, pod, "--container=node", "--", "/bin/thermoctl"];
     let marker = format!("{:032x}", rand::random::<u128>());
     let flag = format!("{}{marker}", end_marker::FLAG);
-    let is_saved = SAVED.contains(&command.as_str()) && !std::io::stdout().is_terminal();
+    let is_authority_scan = authority.as_ref().is_some_and(|arguments| {
+        matches!(arguments.command, AuthorityCommand::Scan { .. } | AuthorityCommand::History { .. })
+    });
+    let is_saved = (SAVED.contains(&command.as_str()) || is_authority_scan) && !std::io::stdout().is_terminal();
     // Before 0.3.0, thermoctl rejects the flag.
     let probe = [&arguments[..], &[&flag, "--version"]].concat();
-    let is_marked = is_saved && kubectl.text(&probe).is_ok_and(|version| version.ends_with(&marker));
+    let is_marked = is_saved && kubectl.probe(&probe)? != ExitCode::Usage;
     if is_saved && !is_marked {
         printer.warn(&format!("warning: cannot detect truncated output from {pod}; that needs version 0.3.0 or later"));
     }

@@ -37,3 +37,23 @@ fn truncated_output_fails_and_complete_output_is_unchanged() {
     assert!(released.status.success() && released.stdout == expected, "{released:?}");
     assert!(String::from_utf8_lossy(&released.stderr).contains("cannot detect"), "{released:?}");
 }
+
+#[test]
+fn a_failed_probe_does_not_disable_the_check() {
+    let truncated = export(&format!("case $2 in --version) exit 1;; esac; {INTACT} </dev/null | head -c 200"));
+    assert_eq!(truncated.status.code(), Some(1), "{truncated:?}");
+}
+
+#[test]
+fn the_exit_code_survives_a_connection_that_loses_it() {
+    let failed = export(r#"[ "$2" = --version ] || set -- "$1" --unknown; "$THERMOCTL" "$@"; exit 0"#);
+    assert_eq!(failed.status.code(), Some(2), "{failed:?}");
+}
+
+#[test]
+fn the_command_in_the_pod_runs_until_its_output_has_been_read() {
+    // The plugin never sees the marker, so only the timeout ends the command.
+    let exec = r#"[ "$2" = --version ] && exit 0; timeout 1 "$THERMOCTL" "$@" >/dev/null; echo "ended with $?""#;
+    let waiting = export(exec);
+    assert_eq!(String::from_utf8_lossy(&waiting.stdout), "ended with 124\n", "{waiting:?}");
+}
