@@ -67,7 +67,7 @@ impl Kubectl {
                 "the output is truncated, because the connection closed early; run the command again".to_owned();
             return Err(CommandError::Fleet { attempted: "kubectl exec".to_owned(), detail, code: ExitCode::Failed });
         }
-        Ok(code.map(i32::from).or(status.code()))
+        Ok(code.map(i32::from).or_else(|| status.code()))
     }
 
     /// As [`Self::typed`], with `settings` on its standard input.
