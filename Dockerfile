@@ -3,7 +3,7 @@
 #   docker build -t "thermocline/thermocline:$(scripts/version)" .
 #
 # `make image` builds an image with the same files without Docker. Both use scripts/image-files to select the files.
-ARG BUILDER_IMAGE=rust:1.95-bookworm
+ARG BUILDER_IMAGE=rust:1.100-bookworm
 FROM ${BUILDER_IMAGE} AS builder
 RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev && rm -rf /var/lib/apt/lists/*
 WORKDIR /source

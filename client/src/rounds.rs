@@ -43,7 +43,7 @@ pub(crate) struct Participant<'a> {
 impl Rounds {
     /// Registers a call with this many writes, if it takes part.
     pub(crate) fn join(&self, writes: usize) -> Option<Participant<'_>> {
-        let skips = || self.0.calls_to_skip.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok();
+        let skips = || self.0.calls_to_skip.try_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok();
         if !WRITES.contains(&writes) || skips() {
             return None;
         }

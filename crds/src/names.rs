@@ -83,27 +83,39 @@ macro_rules! name {
 
 name!(
     /// The name of a StorageCluster.
-    ClusterName, "StorageCluster", 40
+    ClusterName,
+    "StorageCluster",
+    40
 );
 name!(
     /// The name of a StoragePool: short enough that a node's number can follow it.
-    PoolName, "StoragePool", 40
+    PoolName,
+    "StoragePool",
+    40
 );
 name!(
     /// The name of a StorageNode.
-    NodeName, "StorageNode", 50
+    NodeName,
+    "StorageNode",
+    50
 );
 name!(
     /// The name of a StorageTier; it labels metrics and folders.
-    TierName, "StorageTier", 24
+    TierName,
+    "StorageTier",
+    24
 );
 name!(
     /// The name of a MigrationPolicy.
-    PolicyName, "MigrationPolicy", 50
+    PolicyName,
+    "MigrationPolicy",
+    50
 );
 name!(
     /// The name of a Migration.
-    MigrationName, "Migration", 63
+    MigrationName,
+    "Migration",
+    63
 );
 
 #[cfg(test)]

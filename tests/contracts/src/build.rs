@@ -28,7 +28,8 @@ impl Build {
     pub fn current() -> Result<Self> {
         let programs = match env::var_os("THERMOCLINE_PROGRAMS") {
             Some(directory) => std::path::absolute(directory)?,
-            None => env::current_exe()?.ancestors().nth(2).context("the test is not in a target directory")?.into(),
+            // A test binary is target/PROFILE/build/PACKAGE/HASH/out/NAME.
+            None => env::current_exe()?.ancestors().nth(5).context("the test is not in a target directory")?.into(),
         };
         Ok(Self { sources: Path::new(CRATE).join("../.."), programs })
     }

@@ -54,8 +54,8 @@ impl Programs {
             return Self::at(Path::new(&directory)).context(CURRENT);
         }
         let test = env::current_exe()?;
-        // A test binary is target/PROFILE/deps/NAME.
-        let directory = test.ancestors().nth(2).context("the test binary is not in a target directory")?;
+        // A test binary is target/PROFILE/build/PACKAGE/HASH/out/NAME.
+        let directory = test.ancestors().nth(5).context("the test binary is not in a target directory")?;
         Self::at(directory).context("run scripts/build first")
     }
 

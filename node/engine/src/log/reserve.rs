@@ -64,7 +64,7 @@ impl Reserve {
     pub(super) fn admit(&self, bytes: usize) -> Result<(), LogError> {
         let bytes = bytes as u64;
         let take = |allowance: u64| allowance.checked_sub(bytes);
-        if self.allowance.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+        if self.allowance.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             return Ok(());
         }
         let reserve = self.floor();

@@ -171,7 +171,7 @@ fn what_closing_told_to_be_lost_is_not_written_after_all() {
         let flusher = std::thread::current().name() == Some("buffered-flush");
         let left = |left: usize| left.checked_sub(1);
         let refused = point == CrashPoint::BufferedFlush
-            && (flusher || failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left).is_ok());
+            && (flusher || failures.try_update(Ordering::SeqCst, Ordering::SeqCst, left).is_ok());
         if refused { Err("the test's storage takes nothing".to_owned()) } else { Ok(()) }
     });
     let engine = open_with(folder.path(), 2, environment);
