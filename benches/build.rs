@@ -16,7 +16,7 @@ fn compile_shim() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=shim");
     let library = PathBuf::from(env::var("OUT_DIR")?).join("libthermocline_devices.so");
     let mut build = cc::Build::new();
-    build.cargo_metadata(false).pic(true).warnings(true).extra_warnings(true).std("gnu11").opt_level(2);
+    build.cargo_metadata(false).pic(true).warnings(true).extra_warnings(true).std("gnu23").opt_level(2);
     let mut command = build.flag("-U_FORTIFY_SOURCE").try_get_compiler()?.to_command();
     let status = command.arg("-shared").arg("-o").arg(&library).args(["shim/devices.c", "-ldl"]).status()?;
     if !status.success() {

@@ -11,7 +11,6 @@
 #include <fnmatch.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -66,7 +65,7 @@ static void fail(const char *attempt) {
     _exit(EXIT_FAILURE);
 }
 
-__attribute__((constructor)) static void configure(void) {
+[[gnu::constructor]] static void configure(void) {
     const char *lines = getenv("EMULATED_DEVICES"), *state = getenv("EMULATED_DEVICES_STATE");
     if (!lines || !state) fail("start without EMULATED_DEVICES and EMULATED_DEVICES_STATE");
     int fd = open(state, O_RDWR | O_CLOEXEC);

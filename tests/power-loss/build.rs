@@ -11,7 +11,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // The `cc` crate only makes archives, so its compiler is called directly.
     let mut build = cc::Build::new();
-    build.cargo_metadata(false).pic(true).warnings(true).extra_warnings(true).std("gnu11").opt_level(2);
+    build.cargo_metadata(false).pic(true).warnings(true).extra_warnings(true).std("gnu23").opt_level(2);
     build.flag("-fvisibility=hidden").flag("-pthread").flag("-U_FORTIFY_SOURCE");
     let mut command = build.try_get_compiler()?.to_command();
     command.arg("-shared").arg("-o").arg(&library);

@@ -107,7 +107,7 @@ static void adopt_inherited(void)
         watch(descriptor);
 }
 
-__attribute__((constructor)) static void configure(void)
+[[gnu::constructor]] static void configure(void)
 {
     int saved = errno;
     owner_process = (pid_t)syscall(SYS_getpid);

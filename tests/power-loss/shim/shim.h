@@ -17,7 +17,6 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -86,7 +85,7 @@ extern int log_descriptor; /* -1: faults only, nothing is recorded */
 extern int graveyards[MAXIMUM_ROOTS];
 extern pid_t owner_process;
 struct scope scope_of(const char *path);
-void die(const char *what, int error) __attribute__((noreturn));
+[[noreturn]] void die(const char *what, int error);
 
 /* descriptors.c */
 bool watched(int descriptor, struct descriptor *into);

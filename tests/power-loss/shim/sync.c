@@ -43,7 +43,7 @@ static void append(struct listing *listing, const void *bytes, size_t length)
 /* All entries of the folder: device, inode, kind and name each. names_lock is held. */
 static void list(int folder, struct listing *into)
 {
-    char buffer[8192] __attribute__((aligned(8)));
+    alignas(8) char buffer[8192];
     int reader = raw_openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0);
     if (reader < 0)
         die("a folder cannot be listed", errno);

@@ -37,7 +37,9 @@ impl Devices {
     pub fn create(directory: &Path) -> Result<(Self, Spec)> {
         let (shim, state) = (directory.join("devices.so"), directory.join("devices"));
         let mut compiler = Command::new("cc");
-        compiler.args(["-shared", "-fPIC", "-O2", "-U_FORTIFY_SOURCE", SHIM_SOURCE, "-ldl", "-o"]).arg(&shim);
+        compiler
+            .args(["-std=gnu23", "-shared", "-fPIC", "-O2", "-U_FORTIFY_SOURCE", SHIM_SOURCE, "-ldl", "-o"])
+            .arg(&shim);
         ensure!(compiler.status()?.success(), "cannot compile {SHIM_SOURCE}");
         fs::write(&state, [0_u8; 4096])?;
         let mut spec = Spec::default()
