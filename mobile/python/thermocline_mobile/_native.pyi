@@ -1,14 +1,14 @@
 from collections.abc import Callable, Sequence
 from os import PathLike
-from typing import Literal, TypeAlias, final
+from typing import Literal, final
 
 from ._results import Conflict, LoggedConflict, Statistics, SyncReport
 
 __all__ = ["Remote", "Store"]
 
-_Data: TypeAlias = bytes | str
-_Path: TypeAlias = str | PathLike[str]
-_Policy: TypeAlias = Literal["server_wins", "client_wins"] | Callable[[Conflict], _Data | None]
+type _Data = bytes | str
+type _Path = str | PathLike[str]
+type _Policy = Literal["server_wins", "client_wins"] | Callable[[Conflict], _Data | None]
 
 @final
 class Remote:

@@ -80,16 +80,16 @@ func (r register) step(one *operation, told *outcome) (bool, register) {
 
 func registerModel() porcupine.Model {
 	return porcupine.Model{
-		Init: func() interface{} { return register{exact: true} },
-		Step: func(state, input, output interface{}) (bool, interface{}) {
+		Init: func() any { return register{exact: true} },
+		Step: func(state, input, output any) (bool, any) {
 			told, _ := output.(*outcome)
 			return state.(register).step(input.(*operation), told)
 		},
-		DescribeOperation: func(input, output interface{}) string {
+		DescribeOperation: func(input, output any) string {
 			told, _ := output.(*outcome)
 			return describe(input.(*operation), told)
 		},
-		DescribeState: func(state interface{}) string {
+		DescribeState: func(state any) string {
 			r := state.(register)
 			version := fmt.Sprintf("version %d", r.version)
 			if !r.exact {

@@ -76,8 +76,7 @@ impl Checker {
             .args(["build", "-mod=vendor", "-buildvcs=false", "-o"])
             .arg(&new)
             .arg(".")
-            .env("GOFLAGS", "")
-            .env("GOTOOLCHAIN", "local");
+            .env("GOFLAGS", "");
         let built = run(&mut go)?;
         if !built.status.success() {
             return Err(CheckerError::Build(text(&built.stderr)));
