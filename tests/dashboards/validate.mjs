@@ -3,35 +3,24 @@
 // Type-checks each dashboard as a TypeScript literal, which rejects unknown fields and wrong values. Then checks the rules that
 // the schema cannot express.
 
-import { readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
+import { spawnSync } from 'node:child_process';
+import { copyFileSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const [tools, ...files] = process.argv.slice(2);
-const ts = createRequire(join(tools, 'index.js'))('typescript');
-const SCHEMA = readFileSync(new URL('schema.ts', import.meta.url), 'utf8');
+const OPTIONS = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'preserve', '--pretty', 'false'];
 
-/** Returns the schema violations of a dashboard's text. The sources exist in memory only, beside node_modules. */
+/** Returns the schema violations of a dashboard's text. Its lines keep their numbers in dashboard.ts. */
 function schemaErrors(text) {
-  const dashboard = join(tools, 'dashboard.ts');
-  const sources = new Map([
-    [join(tools, 'schema.ts'), SCHEMA],
-    [dashboard, `export const dashboard: import('./schema').DashboardJson = ${text}`],
-  ]);
-  const options = {
-    strict: true,
-    skipLibCheck: true,
-    types: [],
-    lib: ['lib.es2022.d.ts'],
-    module: ts.ModuleKind.Preserve,
-  };
-  const host = ts.createCompilerHost(options);
-  host.fileExists = (path) => sources.has(path) || ts.sys.fileExists(path);
-  host.readFile = (path) => sources.get(path) ?? ts.sys.readFile(path);
-  return ts.getPreEmitDiagnostics(ts.createProgram([dashboard], options, host)).map(({ file, start, messageText }) => {
-    const place = file?.fileName === dashboard ? `line ${file.getLineAndCharacterOfPosition(start).line + 1}` : 'schema.ts';
-    return `${place}: ${ts.flattenDiagnosticMessageText(messageText, '\n')}`;
-  });
+  // Beside node_modules, where the compiler finds the schema's package.
+  using sources = mkdtempDisposableSync(join(tools, 'sources-'));
+  copyFileSync(new URL('schema.ts', import.meta.url), join(sources.path, 'schema.ts'));
+  writeFileSync(join(sources.path, 'dashboard.ts'), `export const dashboard: import('./schema').DashboardJson = ${text}`);
+  const compiler = join(tools, 'node_modules/.bin/tsc');
+  const { status, stdout, stderr, error } = spawnSync(compiler, [...OPTIONS, 'dashboard.ts'], { cwd: sources.path, encoding: 'utf8' });
+  if (status === 0) return [];
+  if (!stdout) throw new Error(`${compiler} failed: ${stderr}`, { cause: error });
+  return stdout.trimEnd().split(/\n(?=\S)/);
 }
 
 function overlap(a, b) {
