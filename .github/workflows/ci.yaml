@@ -21,6 +21,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: ./.github/actions/toolchains
       - run: .ci/run
         env:
           CI_MINUTES: 110

@@ -28,6 +28,7 @@ jobs:
         with:
           fetch-depth: 0 # the released commits
           persist-credentials: false
+      - uses: ./.github/actions/toolchains
       # Kubernetes and the full disks need root.
       - shell: bash
         run: |

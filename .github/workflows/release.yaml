@@ -18,6 +18,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: scripts/package check "${GITHUB_REF_NAME#v}"
+      - uses: ./.github/actions/toolchains
       - run: .ci/run
 
   long:
