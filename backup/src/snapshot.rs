@@ -40,7 +40,6 @@ impl Snapshot {
     }
 
     /// The records of a range within those that were copied, in key order. Some may have expired.
-    #[must_use]
     pub fn records(&self, range: Range<Bytes>) -> BoxStream<'static, Result<Vec<TieredRecord>>> {
         self.changes.apply_to(self.base.entries(range.clone()), range)
     }

@@ -92,7 +92,7 @@ fn write_in_groups(engine: &Engine, draws: &[u64], value: &[u8]) -> anyhow::Resu
 fn multi_gets(engine: &Engine, raw: &DB, draws: &[u64]) -> anyhow::Result<Vec<(f64, f64)>> {
     const TURN: usize = 10;
     let calls: Vec<Vec<[u8; 16]>> =
-        draws.chunks_exact(GROUP).map(|call| call.iter().map(|n| key(*n)).collect()).collect();
+        draws.as_chunks::<GROUP>().0.iter().map(|call| call.iter().map(|n| key(*n)).collect()).collect();
     let ours = |calls: &[Vec<[u8; 16]>]| {
         milliseconds(|| Ok(calls.iter().try_for_each(|keys| engine.multi_get(keys).map(|r| drop(black_box(r))))?))
     };
@@ -105,7 +105,7 @@ fn multi_gets(engine: &Engine, raw: &DB, draws: &[u64]) -> anyhow::Result<Vec<(f
     let (first, measured) = calls.split_at(calls.len() / 2);
     ours(first)?;
     theirs(first)?;
-    let turns = measured.chunks_exact(TURN).enumerate();
+    let turns = measured.as_chunks::<TURN>().0.iter().enumerate();
     let pairs = turns.map(|(turn, calls)| in_turn(turn, || ours(calls), || theirs(calls)));
     pairs.map(|pair| pair.map(|(ours, theirs)| (ours / TURN as f64, theirs / TURN as f64))).collect()
 }

@@ -159,7 +159,7 @@ fn cached_reads(bench: &Bench, report: &mut Report, bytes: usize, draw: Draw) ->
     for _ in 0..bench.rounds {
         // In turns: what else runs on the machine then spoils some pairs, not all. Each asks for every key several times, or it
         // would measure how the processor's caches are filled again after the other side's turn.
-        for turn in draws.chunks_exact(5 * KEYS as usize) {
+        for turn in draws.as_chunks::<{ 5 * KEYS as usize }>().0 {
             let keys: Vec<[u8; 16]> = turn.iter().map(|n| key(*n)).collect();
             let ours = rate(keys.len(), || {
                 Ok(keys.iter().try_for_each(|key| engine.get(key).map(|r| drop(black_box(r))))?)

@@ -47,7 +47,7 @@ pub fn run(bench: &Bench, report: &mut Report) -> anyhow::Result<()> {
     seek(&still, &draws)?;
     let mut pairs = Vec::new();
     for round in 0..bench.rounds {
-        for (turn, draws) in draws.chunks_exact(TURN).enumerate() {
+        for (turn, draws) in draws.as_chunks::<TURN>().0.iter().enumerate() {
             let (after, before) = in_turn(round + turn, || seek(&moved, draws), || seek(&still, draws))?;
             pairs.push((after * 1000.0 / TURN as f64, before * 1000.0 / TURN as f64));
         }

@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn a_checkpoint_of_long_keys_keeps_only_the_leading_ranges() {
         let key = |byte: u8| Bytes::from(vec![byte; CHECKPOINT_KEY_BYTES / 4]);
-        let loaded = [b'b', b'd', b'f'].map(|byte| RestoredRange { start: key(byte), end: key(byte + 1) });
+        let loaded = b"bdf".map(|byte| RestoredRange { start: key(byte), end: key(byte + 1) });
         assert!(resumed("", &loaded).checkpoint() == loaded[..2]);
     }
 }

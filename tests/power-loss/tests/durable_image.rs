@@ -325,7 +325,7 @@ fn killed_while_appending(sync: &str) -> (BTreeMap<u64, u64>, BTreeMap<u64, Vec<
     let left = fs::read(disk.root.join("a")).unwrap();
     assert_eq!(live.get(..left.len()), Some(&left[..]), "the image of appends is a prefix of them");
     let mut records: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
-    for record in left.chunks_exact(16) {
+    for record in left.as_chunks::<16>().0 {
         let (thread, sequence) = record.split_at(8);
         let number = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().unwrap());
         records.entry(number(thread)).or_default().push(number(sequence));

@@ -57,7 +57,7 @@ impl View<'_> {
         }
         // Shippers of format 2 record no gap. If the resync brought a new version, all since the one before it may be missing.
         let is_new = self.brought_version(snapshot, &kept)?;
-        Ok(Some(Gap { after: next_version()?.unwrap_or(0), before }).filter(|_| is_new))
+        Ok(is_new.then_some(Gap { after: next_version()?.unwrap_or(0), before }))
     }
 
     /// Whether the resync that wrote a row of [`Table::Kept`] also wrote the key's last version up to then.

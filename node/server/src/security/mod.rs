@@ -61,7 +61,7 @@ impl Applied {
     fn new(bundle: Bundle, previous: Option<&Self>, dialer: &Dialer) -> Result<Self, TlsError> {
         let Bundle { certificates, policy, .. } = &bundle;
         let (client_port, member_ports) = (certificates.server(false)?, certificates.server(true)?);
-        dialer.set_tls(Some(bundle.client()?).filter(|_| policy.stage >= Stage::Dial));
+        dialer.set_tls((policy.stage >= Stage::Dial).then_some(bundle.client()?));
         // The node starts regardless, because its own clock may be the fault.
         if let Err(error) = certificates.verify(&policy.member_name, Duration::from_secs(UnixTime::now().as_secs())) {
             tracing::warn!(error = chain(&error), "other nodes and clients may refuse this node's certificate");

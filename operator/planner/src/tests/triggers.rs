@@ -335,8 +335,8 @@ fn a_leader_far_from_its_clients_hands_over_to_a_follower_near_them() {
 fn where_no_member_is_near_the_clients_the_leaders_one_goes_there() {
     let mut parts = fleet(vec![node(1), node(2), node(3), node(4)], vec![shard(1, &[1, 2, 3])]);
     let far = Zone::from("zone-4");
-    for place in 0..3 {
-        parts.nodes[place].latency.insert(far.clone(), Duration::from_millis(150));
+    for node in &mut parts.nodes[..3] {
+        node.latency.insert(far.clone(), Duration::from_millis(150));
     }
     // Of a shard that says nothing of its clients, those of the leader's node count.
     parts.nodes[0].clients.insert(far, 90.0);

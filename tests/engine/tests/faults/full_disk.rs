@@ -88,7 +88,7 @@ fn a_reserve(devices: &Devices) -> Result<()> {
         refused(engine.put(key.as_bytes(), b"queued", Durability::Buffered), named);
         refused(engine.delete(key.as_bytes(), Durability::Sync), named);
         let mut batch = Batch::default();
-        batch.delete(key.clone())?;
+        batch.delete(key)?;
         refused(engine.write(&batch, &[], Durability::Wal), named);
         assert_eq!(engine.health(), Health::ReadOnly { device: named.to_owned() });
         assert!(engine.stats().refused >= 4);

@@ -49,7 +49,7 @@ impl RedisClient {
             Request::Scan { keys } => get_all(&mut connection, keys).await?,
             Request::Write { expected, mutations } => write(&mut connection, *expected, mutations).await?,
         };
-        *self.idle.lock().await = Some(connection).filter(|_| answer != Answer::Unknown);
+        *self.idle.lock().await = (answer != Answer::Unknown).then_some(connection);
         Ok(answer)
     }
 }

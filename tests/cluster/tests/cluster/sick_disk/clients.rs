@@ -106,7 +106,7 @@ impl Clients {
     pub fn start(&mut self) {
         for (mut connection, history) in self.connections.drain(..).zip(self.histories.clone()) {
             self.tasks.spawn(async move {
-                for number in 0.. {
+                for number in 0..=usize::MAX {
                     let began = Instant::now();
                     match round(&mut connection, &history, number).await {
                         Ok(()) => history.lock().served = Some(began),

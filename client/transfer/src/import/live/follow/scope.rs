@@ -37,7 +37,7 @@ impl Scope {
 
     /// A pattern for `SCAN` that matches at least the keys that it [contains](Self::contains).
     pub(super) fn pattern(&self) -> Bytes {
-        self.prefix.iter().take(PATTERN_BYTES).flat_map(|byte| [b'\\', *byte]).chain([b'*']).collect()
+        self.prefix.iter().take(PATTERN_BYTES).flat_map(|byte| [b'\\', *byte]).chain(*b"*").collect()
     }
 
     /// Whether a key of one of its databases has the prefix, and is not the marker of any import.

@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn the_remainder_after_a_key_of_the_maximum_length_is_a_valid_request() {
         let mut position = whole(false, 0);
-        position.advance(&[record(&[&[b'a'][..], &[0xff; MAX_KEY_BYTES - 1]].concat())]);
+        position.advance(&[record(&[&b"a"[..], &[0xff; MAX_KEY_BYTES - 1]].concat())]);
         assert_eq!(position.keys(), &range("b", ""));
         position.advance(&[record(&[0xff; MAX_KEY_BYTES])]);
         assert!(position.is_done());

@@ -94,7 +94,7 @@ async fn the_process_that_is_killed() {
     let lost: Vec<_> = acknowledged.iter().filter(|key| store.get(key.as_bytes()).unwrap().is_none()).collect();
     assert_eq!(lost, Vec::<&String>::new(), "acknowledged before the kill");
     println!("\nchecked {}", acknowledged.len());
-    for written in 0_u64.. {
+    for written in 0..=u64::MAX {
         if written.is_multiple_of(40) {
             begin_a_move(&fleet, &notes).await;
         }
