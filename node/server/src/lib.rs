@@ -64,6 +64,3 @@ pub const VERSION: &str = match option_env!("THERMOCLINE_VERSION") {
 
 #[doc(hidden)]
 pub use thermocline_system::GatedAllocator;
-
-// A dependency only for the features that it enables.
-use thermocline_workspace_hack as _;

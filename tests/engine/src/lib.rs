@@ -6,8 +6,6 @@ pub mod devices;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-// A dependency only for the features that it enables.
-use bit_vec as _;
 
 /// A command that runs the calling test again, in a child process.
 ///
