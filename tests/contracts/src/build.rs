@@ -21,7 +21,7 @@ pub struct Build {
 }
 
 impl Build {
-    /// This working tree. The programs are in `THERMOCLINE_PROGRAMS`, or else where cargo puts them beside the tests.
+    /// This working tree. The programs are in `THERMOCLINE_PROGRAMS`, or else where cargo builds them.
     ///
     /// # Errors
     /// If the path of the test binary is unknown.

@@ -18,7 +18,7 @@ const THERMOCTL: &str = "thermoctl";
 pub struct Programs(PathBuf);
 
 impl Programs {
-    /// This build: the directory in `THERMOCLINE_PROGRAMS`, or else the programs beside the test binary.
+    /// This build: the directory in `THERMOCLINE_PROGRAMS`, or else the one that cargo builds the programs into.
     ///
     /// # Errors
     /// A program is missing, or is older than its sources and would be tested in their place.
