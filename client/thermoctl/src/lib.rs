@@ -46,7 +46,7 @@ pub fn run(mut arguments: Vec<OsString>) -> ExitCode {
     if is_kubectl_plugin(arguments.first()) {
         return plugin::parse(arguments).map_or_else(|error| explained(&error), |parsed| ended(plugin::run(parsed)));
     }
-    let marker = end_marker::take(&mut arguments);
+    let marker = end_marker::EndMarker::take(&mut arguments);
     let code = match parse(arguments) {
         Ok((arguments, added)) => {
             start_log(arguments.global.verbose);
@@ -55,7 +55,7 @@ pub fn run(mut arguments: Vec<OsString>) -> ExitCode {
         Err(error) => explained(&error),
     };
     let Some(marker) = marker else { return code };
-    ended(end_marker::send(&marker, code).map(|()| code).map_err(CommandError::output))
+    ended(marker.send(code).map(|()| code).map_err(CommandError::output))
 }
 
 /// The complete command line.

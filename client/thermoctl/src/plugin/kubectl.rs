@@ -5,8 +5,19 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
+use crate::end_marker::EndMarker;
 use crate::relay::Settings;
-use crate::{CommandError, ExitCode, end_marker};
+use crate::{CommandError, ExitCode};
+
+/// The standard input of a command in a pod.
+pub(super) enum Input {
+    /// That of this process.
+    Inherited,
+    /// Empty, and open until the output has been read.
+    Held,
+    /// These settings, and the user's answer if the command `asks`. It stays open until the command exits.
+    Relayed { settings: Settings, asks: bool },
+}
 
 /// A `kubectl` for one namespace.
 pub struct Kubectl {
@@ -43,45 +54,43 @@ impl Kubectl {
         serde_json::from_str(&text).map_err(|error| CommandError::Encode(error.into()))
     }
 
-    /// Runs it as if it had been typed; its exit code.
-    pub(super) fn typed(&self, arguments: &[&str]) -> Result<Option<i32>, CommandError> {
-        Ok(self.command(arguments).status().map_err(not_started)?.code())
-    }
-
     /// Runs it without input or output, and returns its exit code.
     pub(super) fn probe(&self, arguments: &[&str]) -> Result<ExitCode, CommandError> {
         let output = self.command(arguments).stdin(Stdio::null()).output().map_err(not_started)?;
         Ok(ExitCode::of(output.status.code()))
     }
 
-    /// As [`Self::typed`], but it removes `marker` from the output, and returns the exit code that follows it.
-    pub(super) fn until_marker(&self, arguments: &[&str], marker: &str) -> Result<Option<i32>, CommandError> {
-        let (reader, writer) = io::pipe().map_err(not_started)?;
-        let mut child = self.command(arguments).stdin(Stdio::piped()).stdout(writer).spawn().map_err(not_started)?;
-        let copied = end_marker::copy_until(marker, reader, io::stdout().lock());
-        // Waiting closes the input, which lets the command in the pod exit.
-        let status = child.wait().map_err(not_started)?;
-        let code = copied.map_err(CommandError::output)?;
-        if code.is_none() && status.success() {
-            let detail =
-                "the output is truncated, because the connection closed early; run the command again".to_owned();
-            return Err(CommandError::Fleet { attempted: "kubectl exec".to_owned(), detail, code: ExitCode::Failed });
-        }
-        Ok(code.map(i32::from).or_else(|| status.code()))
-    }
-
-    /// As [`Self::typed`], with `settings` on its standard input.
-    pub(super) fn relaying(
+    /// Runs `kubectl exec`, and removes `marker` from its output. Returns the exit code of the command in the pod, or
+    /// `None` if the connection closed before the marker.
+    pub(super) fn exec(
         &self,
         arguments: &[&str],
-        settings: Settings,
-        asks: bool,
-    ) -> Result<Option<i32>, CommandError> {
-        // `writer` stays open until kubectl has exited: the command in the pod ends with its input.
+        input: Input,
+        marker: Option<&EndMarker>,
+    ) -> Result<Option<ExitCode>, CommandError> {
+        let mut command = self.command(arguments);
         let (reader, writer) = io::pipe().map_err(not_started)?;
-        let pipe = writer.try_clone().map_err(not_started)?;
-        std::thread::spawn(move || settings.send(pipe, asks));
-        Ok(self.command(arguments).stdin(reader).status().map_err(not_started)?.code())
+        if !matches!(input, Input::Inherited) {
+            command.stdin(reader);
+        }
+        if let Input::Relayed { settings, asks } = input {
+            let pipe = writer.try_clone().map_err(not_started)?;
+            std::thread::spawn(move || settings.send(pipe, asks));
+        }
+        let Some(marker) = marker else {
+            return Ok(Some(ExitCode::of(command.status().map_err(not_started)?.code())));
+        };
+        let mut child = command.stdout(Stdio::piped()).spawn().map_err(not_started)?;
+        let copied = child.stdout.take().map_or(Ok(None), |output| marker.copy_until(output, io::stdout().lock()));
+        // Any other command would take the end of its input for an interruption.
+        if marker.awaits_eof {
+            drop(writer);
+        }
+        let status = child.wait().map_err(not_started)?;
+        Ok(match copied.map_err(CommandError::output)? {
+            Some(code) => Some(ExitCode::of(Some(code.into()))),
+            None => (!status.success()).then(|| ExitCode::of(status.code())),
+        })
     }
 }
 

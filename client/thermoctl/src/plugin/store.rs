@@ -6,13 +6,14 @@ use serde_json::Value;
 use thermocline_backup::Location;
 use thermocline_crds::v1alpha1::LAYER_LABEL;
 
-use super::kubectl::Kubectl;
+use super::kubectl::{Input, Kubectl};
 use crate::args::{Command, added::AddedOptions};
 use crate::cli::{AnyCommand, AuthorityCommand};
+use crate::end_marker::EndMarker;
 use crate::output::Printer;
 use crate::relay::Settings;
 use crate::transfer::FileFormat;
-use crate::{CommandError, ExitCode, PROGRAM, end_marker};
+use crate::{CommandError, ExitCode, PROGRAM};
 
 pub(super) fn drain(kubectl: &Kubectl, printer: Printer, node: &str, cancel: bool) -> Result<ExitCode, CommandError> {
     let patch = format!(r#"{{"spec":{{"offline":{}}}}}"#, !cancel);
@@ -49,7 +50,7 @@ const IN_POD: [&str; 23] = [
     "authority",
 ];
 
-/// Commands that read no input, and whose output users save.
+/// Commands that change nothing, and whose output can be large.
 const SAVED: [&str; 4] = ["export", "scan", "get", "heat"];
 
 /// Runs a command of `thermoctl` where the nodes can be reached, with this terminal.
@@ -101,17 +102,23 @@ pub(super) fn run_in_pod(
     // A service mesh may inject its proxy as the first container, which kubectl would choose.
     let mut arguments =
         vec!["exec", if terminal { "-it" } else { "-i" }, pod, "--container=node", "--", "/bin/thermoctl"];
-    let marker = format!("{:032x}", rand::random::<u128>());
-    let flag = format!("{}{marker}", end_marker::FLAG);
     let is_authority_scan = authority.as_ref().is_some_and(|arguments| {
         matches!(arguments.command, AuthorityCommand::Scan { .. } | AuthorityCommand::History { .. })
     });
-    let is_saved = (SAVED.contains(&command.as_str()) || is_authority_scan) && !std::io::stdout().is_terminal();
+    let is_saved = SAVED.contains(&command.as_str()) || is_authority_scan;
+    let input = match relayed {
+        Some((settings, asks)) => Input::Relayed { settings, asks },
+        None if is_saved && !terminal && !rest.iter().any(|word| word.ends_with("/dev/stdin")) => Input::Held,
+        None => Input::Inherited,
+    };
+    let text = format!("{:032x}", rand::random::<u128>());
+    let marker = EndMarker { text, awaits_eof: matches!(input, Input::Held) };
+    let flag = marker.flag();
     // Before 0.3.0, thermoctl rejects the flag.
     let probe = [&arguments[..], &[&flag, "--version"]].concat();
-    let is_marked = is_saved && kubectl.probe(&probe)? != ExitCode::Usage;
-    if is_saved && !is_marked {
-        printer.warn(&format!("warning: cannot detect truncated output from {pod}; that needs version 0.3.0 or later"));
+    let is_marked = !terminal && kubectl.probe(&probe)? != ExitCode::Usage;
+    if !terminal && !is_marked {
+        printer.warn(&format!("warning: cannot detect a lost connection to {pod}; that needs version 0.3.0 or later"));
     }
     arguments.extend(is_marked.then_some(flag.as_str()));
     arguments.extend(["--endpoints", &endpoints, "--output", printer.format.name()]);
@@ -119,21 +126,35 @@ pub(super) fn run_in_pod(
     // The flag must follow the subcommand of `authority`.
     let flag_at = if authority.is_some() { rest.iter().take_while(|word| *word != "--").count() } else { 0 };
     arguments.extend(rest[..flag_at].iter().map(String::as_str));
-    arguments.extend(relayed.is_some().then_some("--relayed"));
+    arguments.extend(matches!(input, Input::Relayed { .. }).then_some("--relayed"));
     arguments.extend(rest[flag_at..].iter().map(String::as_str));
-    // kubectl ends with the exit code of what ran in the pod.
-    Ok(ExitCode::of(match relayed {
-        Some((settings, asks)) => kubectl.relaying(&arguments, settings, asks)?,
-        None if is_marked => kubectl.until_marker(&arguments, &marker)?,
-        None => kubectl.typed(&arguments)?,
-    }))
+    kubectl.exec(&arguments, input, is_marked.then_some(&marker))?.ok_or_else(|| connection_lost(is_saved))
+}
+
+fn connection_lost(is_saved: bool) -> CommandError {
+    let (detail, code) = if is_saved {
+        ("the output is truncated, because the connection closed early; run the command again", ExitCode::Failed)
+    } else {
+        ("the connection closed early, so the command may have run in part, or in full", ExitCode::OutcomeUnknown)
+    };
+    CommandError::Fleet { attempted: "kubectl exec".to_owned(), detail: detail.to_owned(), code }
 }
 
 /// The pod would read or write its own file of that name.
 fn refuse_local_file(command: &AnyCommand, added: &AddedOptions) -> Result<(), CommandError> {
     let AnyCommand::Base(command) = command else { return Ok(()) };
     let (file, piped) = match (command.as_ref(), &added.heat.html) {
-        (Command::Import(arguments), _) => (&arguments.file, "import - [OPTIONS] <"),
+        (Command::Import(arguments), _) => {
+            // An absolute path may be meant for the pod, such as its CA roots.
+            let mut files = [&arguments.progress_file, &added.redis.from_ca_file].into_iter().flatten();
+            if let Some(file) = files.find(|file| file.is_relative()) {
+                return Err(CommandError::Usage(format!(
+                    "this command runs in a pod and cannot access {}; use thermoctl through `kubectl port-forward`",
+                    file.display()
+                )));
+            }
+            (&arguments.file, "import - [OPTIONS] <")
+        }
         (Command::Export(arguments), _) => match FileFormat::named_by(&arguments.file) {
             Some(FileFormat::Rdb) => (&arguments.file, "export - --rdb-for valkey-9 [OPTIONS] >"),
             Some(FileFormat::Csv) => (&arguments.file, "export - --format csv [OPTIONS] >"),

@@ -1,16 +1,22 @@
 //! The kubectl plugin, with a `kubectl` whose `exec` runs this `thermoctl` locally.
 
+use std::io::{Seek, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 const THERMOCTL: &str = env!("CARGO_BIN_EXE_thermoctl");
 const OBJECTS: &str =
     r#"{"items":[{"metadata":{"name":"demo"},"status":{"conditions":[{"type":"Ready","status":"True"}]}}]}"#;
 const INTACT: &str = r#""$THERMOCTL" "$@""#;
 
-/// Runs `export --help`, which needs no cluster. `exec` is the shell command that stands for the pod and its stream.
+/// Runs `export --help`, which needs no cluster.
 fn export(exec: &str) -> Output {
+    plugin("export --help", Stdio::null(), exec)
+}
+
+/// `exec` is the shell command that stands for the pod and its stream.
+fn plugin(line: &str, input: impl Into<Stdio>, exec: &str) -> Output {
     let directory = tempfile::tempdir().unwrap();
     let kubectl = directory.path().join("kubectl");
     let script = format!(
@@ -19,7 +25,7 @@ fn export(exec: &str) -> Output {
     std::fs::write(&kubectl, script).unwrap();
     std::fs::set_permissions(&kubectl, PermissionsExt::from_mode(0o755)).unwrap();
     let mut plugin = Command::new(THERMOCTL);
-    plugin.arg0("kubectl-thermocline").args(["export", "--help"]).env("THERMOCTL", THERMOCTL);
+    plugin.arg0("kubectl-thermocline").args(line.split(' ')).stdin(input).env("THERMOCTL", THERMOCTL);
     plugin.env("PATH", format!("{}:/usr/bin:/bin", directory.path().display())).output().unwrap()
 }
 
@@ -56,4 +62,38 @@ fn the_command_in_the_pod_runs_until_its_output_has_been_read() {
     let exec = r#"[ "$2" = --version ] && exit 0; timeout 1 "$THERMOCTL" "$@" >/dev/null; echo "ended with $?""#;
     let waiting = export(exec);
     assert_eq!(String::from_utf8_lossy(&waiting.stdout), "ended with 124\n", "{waiting:?}");
+}
+
+#[test]
+fn a_change_whose_connection_closes_early_has_an_unknown_outcome() {
+    for line in ["backup s3://bucket/a", "restore s3://bucket/a", "import -", "del --prefix a --yes"] {
+        let lost = plugin(line, Stdio::null(), "exit 0");
+        assert_eq!(lost.status.code(), Some(7), "{line}: {lost:?}");
+        assert!(String::from_utf8_lossy(&lost.stderr).contains("closed early"), "{line}: {lost:?}");
+    }
+}
+
+#[test]
+fn a_command_that_inherits_the_input_does_not_wait_for_its_end() {
+    let (input, _open) = std::io::pipe().unwrap();
+    let help = plugin("import --help", input, &format!("timeout 20 {INTACT} || echo timed out >&2"));
+    assert!(help.status.success() && help.stderr.is_empty(), "{help:?}");
+}
+
+#[test]
+fn an_export_can_read_its_password_from_standard_input() {
+    let mut input = tempfile::tempfile().unwrap();
+    input.write_all(b"secret").unwrap();
+    input.rewind().unwrap();
+    let echoed = plugin("export - --user a --password-file /dev/stdin", input, "timeout 5 cat");
+    assert_eq!(echoed.stdout, b"secret", "{echoed:?}");
+}
+
+#[test]
+fn options_that_name_local_files_are_refused() {
+    for line in ["import - --progress-file progress", "import --from rediss://source --from-ca-file ca.crt"] {
+        let refused = plugin(line, Stdio::null(), "exit 0");
+        assert_eq!(refused.status.code(), Some(2), "{line}: {refused:?}");
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("port-forward"), "{line}: {refused:?}");
+    }
 }
