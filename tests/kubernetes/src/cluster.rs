@@ -45,6 +45,12 @@ impl Cluster {
             bail!("{nodes} nodes: a test cluster has 1 to {MOST_NODES}");
         }
         let plan = &self.plan;
+        if !network::is_mounted(CONTROL_SPACE) {
+            if plan.root.exists() {
+                eprintln!("test-cluster: removing {}, whose cluster did not survive a reboot", plan.root.display());
+            }
+            self.down()?;
+        }
         let is_new = !plan.kubeconfig().exists();
         for folder in [plan.logs(), plan.processes()] {
             fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;

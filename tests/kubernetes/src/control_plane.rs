@@ -13,7 +13,7 @@ use crate::process::Process;
 use crate::programs::Programs;
 
 /// In the order in which they start; they end in the opposite one.
-pub const PARTS: [&str; 6] = ["etcd", "api-server", "controller-manager", "scheduler", "names", "gateway"];
+pub const PARTS: [&str; 6] = ["etcd", "api-server", "gateway", "controller-manager", "scheduler", "names"];
 /// The API server answers within seconds, minutes on a machine that is busy.
 const PATIENCE: Duration = Duration::from_secs(180);
 
@@ -28,13 +28,13 @@ const IDENTITIES: [(&str, &str, Option<&str>); 5] = [
 
 /// Starts what does not run, and waits until the API server answers.
 pub fn start(plan: &Plan, programs: &Programs) -> Result<()> {
-    for part in PARTS {
+    for (index, part) in PARTS.into_iter().enumerate() {
         let (program, arguments) = command(plan, programs, part)?;
         // It listens outside.
         let space = (part != "gateway").then_some(CONTROL_SPACE);
         Process::named(plan, part).start(space, &program, &arguments)?;
-        if part == "api-server" {
-            wait_for_api(plan, programs)?;
+        if part == "gateway" {
+            wait_for_api(plan, programs, &PARTS[..=index])?;
         }
     }
     Ok(())
@@ -110,13 +110,12 @@ fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(ToOwned::to_owned).collect()
 }
 
-fn wait_for_api(plan: &Plan, programs: &Programs) -> Result<()> {
-    let (api, until) = (Process::named(plan, "api-server"), Instant::now() + PATIENCE);
-    let config = format!("--kubeconfig={}/admin.conf", plan.certificates().display());
-    let space = format!("--net=/run/netns/{CONTROL_SPACE}");
-    let kubectl = programs.path("kubectl").display().to_string();
-    while let Err(error) = run("nsenter", [&space, &kubectl, &config, "get", "--raw=/readyz"]) {
-        api.must_run()?;
+/// Waits until the API server is ready through the gateway. Fails with the log of the first of `parts` that has exited.
+fn wait_for_api(plan: &Plan, programs: &Programs, parts: &[&str]) -> Result<()> {
+    let until = Instant::now() + PATIENCE;
+    let config = format!("--kubeconfig={}", plan.kubeconfig().display());
+    while let Err(error) = run(programs.path("kubectl"), [&config, "get", "--raw=/readyz"]) {
+        parts.iter().try_for_each(|part| Process::named(plan, part).must_run())?;
         if Instant::now() > until {
             return Err(error).context("the API server is not ready");
         }

@@ -1,7 +1,7 @@
 //! The network: a namespace for the control plane with a bridge, and one for each node with a line to it. No route leads out.
 
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
@@ -10,6 +10,8 @@ use crate::plan::{CONTROL_SPACE, Family, MOST_NODES, NodePlan, Plan};
 
 /// In the control plane's namespace.
 const BRIDGE: &str = "nodes";
+/// The file system type of a mounted namespace, from statfs(2).
+const NSFS_MAGIC: rustix::fs::FsWord = 0x6e73_6673;
 
 /// Makes the namespace of the control plane. Nothing where it is there.
 pub fn make_control(family: Family) -> Result<()> {
@@ -67,11 +69,20 @@ pub fn remove(space: &str) -> Result<()> {
     if exists(space) { ip(&format!("netns delete {space}")) } else { Ok(()) }
 }
 
+/// Whether the namespace can be entered. Where `/run` is on a disk, its file outlives a reboot.
+pub fn is_mounted(space: &str) -> bool {
+    rustix::fs::statfs(file(space)).is_ok_and(|system| system.f_type == NSFS_MAGIC)
+}
+
 /// The end of a node's line at the bridge.
 fn line(node: &NodePlan) -> String {
     format!("to-{}", node.name())
 }
 
 fn exists(space: &str) -> bool {
-    Path::new("/run/netns").join(space).exists()
+    file(space).exists()
+}
+
+fn file(space: &str) -> PathBuf {
+    Path::new("/run/netns").join(space)
 }
