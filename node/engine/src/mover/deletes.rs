@@ -5,8 +5,9 @@
 //! compaction.
 
 use crate::range::KeyRange;
+use crate::rocks::FileFacts;
 
-/// After so many deletes of single keys their ranges are compacted ...
+/// After so many deletes of single keys their ranges are due for a compaction ...
 const ENOUGH: u64 = 8 << 10;
 /// ... and after this part of the tier's capacity, but at most so many bytes: closing waits for a compaction.
 const ENOUGH_OF_TIER: u64 = 32;
@@ -68,6 +69,29 @@ pub(super) fn joined(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     joined
 }
 
+/// Takes the range of the next compaction from `due`. It spans the gaps that are cheaper to rewrite than the `overhead` of
+/// another compaction, up to [`ENOUGH_BYTES`] of them.
+pub(super) fn take_span(due: &mut Vec<KeyRange>, overhead: u64, bytes: impl Fn(&KeyRange) -> u64) -> Option<KeyRange> {
+    *due = joined(std::mem::take(due));
+    let (mut span, mut allowed) = (due.pop()?, ENOUGH_BYTES);
+    while let Some(before) = due.last() {
+        let gap = bytes(&KeyRange::all().from_key(before.end().unwrap_or_default()).until_key(span.start()));
+        if gap > overhead.min(allowed) {
+            break;
+        }
+        (span, allowed) = (span.hull(before), allowed - gap);
+        due.pop();
+    }
+    Some(span)
+}
+
+/// The bytes that the compaction of even a small range rewrites under scattered writes. It begins with a flush, whose file
+/// overlaps all of the base level. It also takes a whole file at each end of the range.
+pub(super) fn compaction_overhead(files: &[FileFacts], base_level: i32) -> u64 {
+    let (upper, lower): (Vec<_>, Vec<_>) = files.iter().partition(|file| file.level <= base_level);
+    upper.iter().map(|file| file.bytes).sum::<u64>() + 2 * lower.iter().map(|file| file.bytes).max().unwrap_or(0)
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -113,6 +137,28 @@ mod tests {
             (0..=MAX_RANGES).map(|n| deletes.note(&range(&format!("{n:04}a"), &format!("{n:04}b")), keys(1), ROOMY));
         assert_eq!(due.map(|due| due.len()).max(), Some(MAX_RANGES + 1));
         assert!(deletes.ranges.is_empty());
+    }
+
+    #[test]
+    fn a_compaction_spans_a_bounded_amount_of_cheap_gaps() {
+        let spans = |overhead, gap| {
+            let mut due = vec![range("x", ""), range("a", "b"), range("d", "e")];
+            std::iter::from_fn(|| take_span(&mut due, overhead, |_| gap)).collect::<Vec<_>>()
+        };
+        assert_eq!(spans(10, 10), [range("a", "")]);
+        assert_eq!(spans(10, 11), [range("x", ""), range("d", "e"), range("a", "b")]);
+        assert_eq!(spans(u64::MAX, ENOUGH_BYTES), [range("d", ""), range("a", "b")]);
+    }
+
+    #[test]
+    fn every_compaction_rewrites_the_base_level_and_two_files_below_it() {
+        let files = [(0, 1), (5, 10), (5, 10), (6, 100), (6, 100), (6, 100)].map(|(level, bytes)| FileFacts {
+            level,
+            first: Vec::new(),
+            last: Vec::new(),
+            bytes,
+        });
+        assert_eq!([5, 6].map(|base_level| compaction_overhead(&files, base_level)), [221, 321]);
     }
 
     #[test]

@@ -4,12 +4,13 @@ use rocksdb::WriteBatch;
 
 use super::chunk::{Candidate, Chunk, Keep};
 use super::copy::{Copy, CopyAs};
-use super::deletes::Left;
+use super::deletes::{Left, compaction_overhead, take_span};
 use super::journal::JournalEntry;
 use super::{Interrupts, Moved, Mover, Pace, Part};
 use crate::cancel::Cancel;
 use crate::environment::CrashPoint;
 use crate::error::{EngineError, Result};
+use crate::format::keys;
 use crate::format::record::RecordKind;
 use crate::guard::Guard;
 use crate::lease::RangeLease;
@@ -282,29 +283,42 @@ impl Mover {
     fn note_left(&self, tier: usize, range: &KeyRange, left: Left) {
         let capacity = self.tier_state(tier).capacity_bytes;
         let due = self.control.deletes.lock().entry(tier).or_default().note(range, left, capacity);
-        self.control.due.lock().extend(due.into_iter().map(|range| (tier, range)));
+        self.control.due.lock().entry(tier).or_default().extend(due);
     }
 
     /// Has all that moves left in a tier compacted, however little it is.
     pub(crate) fn all_left_is_due(&self, tier: usize) {
         let due = self.control.deletes.lock().entry(tier).or_default().take();
-        self.control.due.lock().extend(due.into_iter().map(|range| (tier, range)));
+        self.control.due.lock().entry(tier).or_default().extend(due);
     }
 
     /// Compacts the ranges in which moves have left much behind, after the move that ended so. Under no lease: nothing
     /// of the content changes, and range operations would wait for all of it.
     pub(crate) fn compact_due(&self, moved: Result<Moved>) -> Result<Moved> {
-        loop {
-            let due = self.control.due.lock().pop();
-            match due {
-                Some((tier, range)) if self.storage.check_open().is_ok() => {
-                    let passed = self.storage.environment.pass(CrashPoint::DeletesDue);
-                    if let Err(error) = passed.and_then(|()| self.storage.compact(tier, &range)) {
-                        return moved.and(Err(error));
-                    }
-                }
-                _ => return moved,
+        let compacted = (0..self.storage.tiers.len()).try_for_each(|tier| {
+            while self.storage.check_open().is_ok()
+                && let Some(range) = self.next_due(tier)?
+            {
+                self.storage.environment.pass(CrashPoint::DeletesDue)?;
+                self.storage.compact(tier, &range)?;
             }
-        }
+            Ok(())
+        });
+        moved.and_then(|moved| compacted.map(|()| moved))
+    }
+
+    fn next_due(&self, tier: usize) -> Result<Option<KeyRange>> {
+        let mut due = self.control.due.lock();
+        let Some(ranges) = due.get_mut(&tier).filter(|ranges| !ranges.is_empty()) else { return Ok(None) };
+        let bytes = |gap: &KeyRange| {
+            let (start, end) = keys::bounds(gap);
+            self.storage.database.approximate_bytes_once(tier, &start, &end).unwrap_or(u64::MAX)
+        };
+        Ok(take_span(ranges, self.compaction_overhead(tier)?, bytes))
+    }
+
+    pub(super) fn compaction_overhead(&self, tier: usize) -> Result<u64> {
+        let database = &self.storage.database;
+        Ok(compaction_overhead(&database.files(tier)?, database.base_level(tier)))
     }
 }

@@ -190,7 +190,7 @@ impl<'a> Merger<'a> {
     }
 
     fn base_level(&self) -> i32 {
-        self.mover.storage.database.property(self.tier, "rocksdb.base-level") as i32
+        self.mover.storage.database.base_level(self.tier)
     }
 
     fn room(&self) -> u64 {

@@ -4,6 +4,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
 use super::race_test::{move_all, open};
 use crate::classify::StuckRange;
 use crate::classify::age::ColdRange;
@@ -79,6 +82,30 @@ fn a_range_that_was_found_empty_has_no_size_until_its_tier_changes() {
     assert_eq!(size(), 0);
     fill(&engine, "a");
     assert!(size() > 0);
+}
+
+#[test]
+fn the_demotions_of_many_scattered_ranges_rewrite_their_tier_about_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 2);
+    let (database, key) = (&engine.storage().database, |number: u32| format!("{number:05}"));
+    let (mut random, mut value) = (ChaCha8Rng::seed_from_u64(1), [0; 1000]);
+    for number in 0..30_000 {
+        random.fill_bytes(&mut value);
+        engine.put(key(number * 7919 % 30_000).as_bytes(), &value, Durability::Wal).unwrap();
+    }
+    engine.storage().compact(0, &KeyRange::all()).unwrap();
+    let family = engine.storage().tiers[0].identity.column_family();
+    let rewritten = || database.events.jobs.of(&family).compactions.written_bytes;
+    let (stored, before) = (database.file_bytes(0), rewritten());
+    // Two ranges in three are cold, and their order by heat is not that of their keys.
+    let starts = (0..300).map(|range| range * 77 % 300 * 100).filter(|start| start % 300 != 0);
+    let cold: Vec<_> =
+        starts.map(|start| ColdRange { bytes: 110_000, ..down(&key(start), &key(start + 100), 1) }).collect();
+    assert_eq!(engine.mover().carry_out_all(&cold).unwrap().records, 20_000);
+    let (left, rewritten) = (database.file_bytes(0), rewritten() - before);
+    assert!(rewritten < stored, "compactions wrote {rewritten} bytes in a tier of {stored}");
+    assert!(left < stored / 2, "{left} of {stored} bytes are still in use");
 }
 
 #[test]

@@ -33,6 +33,8 @@ const EVICTIONS: u64 = 32;
 const BYTES_PER_EVICTION: u64 = 256 << 20;
 /// How long the mover waits for a range that somebody else holds before it leaves it for the next time.
 const PATIENCE: Duration = Duration::from_millis(100);
+/// The longest that demotions by age defer their compaction. Until then their space is not free, and scans cross their deletes.
+const COMPACT_WITHIN: Duration = Duration::from_secs(30);
 
 /// What the mover does now, and who may ask it.
 #[derive(Default)]
@@ -51,8 +53,8 @@ pub(crate) struct MoverControl {
     pub(super) stuck: Mutex<Vec<StuckRange>>,
     /// What moves left in the tiers.
     pub(super) deletes: Mutex<BTreeMap<usize, Deletes>>,
-    /// Ranges to compact and their tier, once no lease is held.
-    pub(super) due: Mutex<Vec<(usize, KeyRange)>>,
+    /// The ranges of each tier to compact, once no lease is held.
+    pub(super) due: Mutex<BTreeMap<usize, Vec<KeyRange>>>,
     /// Generations of ended moves whose journal entries could not be closed yet.
     pub(super) abandoned: Mutex<Vec<u64>>,
     /// One for each tier but the slowest.
@@ -190,13 +192,32 @@ impl Mover {
     }
 
     /// Tries every demotion, because the next may have another target. Returns the first failure.
+    ///
+    /// A range can be far smaller than the overhead of its compaction. Ranges therefore move in key order, and are compacted
+    /// together once they outweigh that overhead.
     pub(super) fn carry_out_all(&self, demotions: &[ColdRange]) -> Result<Moved> {
+        let mut ordered: Vec<&ColdRange> = demotions.iter().collect();
+        ordered.sort_by_key(|cold| (cold.from, cold.range.start()));
+        let _running = (!ordered.is_empty()).then(|| self.control.run());
         let (mut moved, mut failed) = (Moved::default(), Ok(()));
-        for cold in demotions {
-            self.storage.check_open()?;
-            match tolerated(self.carry_out(cold)) {
-                Ok(step) => moved += step.unwrap_or_default(),
-                Err(error) => failed = failed.and(Err(error)),
+        let clock = &self.storage.environment.clock;
+        for of_tier in ordered.chunk_by(|one, other| one.from == other.from) {
+            let (mut uncompacted, mut compacted_at) = (0_u64, clock.monotonic());
+            for (index, cold) in of_tier.iter().enumerate() {
+                self.storage.check_open()?;
+                let mut step = self.carry_out(cold);
+                uncompacted = uncompacted.saturating_add(cold.bytes);
+                if index + 1 == of_tier.len()
+                    || uncompacted >= self.compaction_overhead(cold.from)?
+                    || clock.monotonic().saturating_sub(compacted_at) >= COMPACT_WITHIN
+                {
+                    step = self.compact_due(step);
+                    (uncompacted, compacted_at) = (0, clock.monotonic());
+                }
+                match tolerated(step) {
+                    Ok(step) => moved += step.unwrap_or_default(),
+                    Err(error) => failed = failed.and(Err(error)),
+                }
             }
         }
         failed.map(|()| moved)
@@ -204,7 +225,6 @@ impl Mover {
 
     fn carry_out(&self, cold: &ColdRange) -> Result<Moved> {
         let ColdRange { ref range, from, to, ref keep, bytes } = *cold;
-        let _running = self.control.run();
         let (tier_bytes, is_empty) = (self.storage.database.tier_bytes(from), AtomicBool::new(true));
         let (rules, mut moved) = (&self.placer.heat.placement.rules, Moved::default());
         for (part, to) in rules.table().demotable(range, from, to) {
@@ -226,8 +246,7 @@ impl Mover {
                 progress: &|_| {},
                 enough: bytes,
             };
-            let demoted = self.demote(&self.lease_into(to, &part)?, &demotion);
-            moved += self.compact_due(demoted)?;
+            moved += self.demote(&self.lease_into(to, &part)?, &demotion)?;
         }
         if is_empty.into_inner() {
             self.control.empty.lock().insert((from, range.clone()), tier_bytes);

@@ -123,6 +123,11 @@ impl Database {
         read
     }
 
+    /// The level into which a tier's level 0 is compacted.
+    pub(crate) fn base_level(&self, tier: usize) -> i32 {
+        self.property(tier, "rocksdb.base-level") as i32
+    }
+
     /// The bytes of one level of a tier.
     pub(crate) fn level_bytes(&self, tier: usize, level: u64) -> u64 {
         let mut options = ColumnFamilyMetaDataOptions::new();
