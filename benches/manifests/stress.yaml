@@ -42,7 +42,7 @@ spec:
     limits:
       memory: 512Mi
 ---
-# A late split or move would look like growth.
+# A late split or move would look like growth. An hour's run includes several demotions by age.
 apiVersion: thermocline.dev/v1alpha1
 kind: MigrationPolicy
 metadata:
@@ -50,5 +50,6 @@ metadata:
 spec:
   cluster: bench
   mode: Auto
+  evaluationInterval: 15m
   triggers:
     disabled: [NodeOverload, DiskFull, HotDataReplication, ColdDataArchive, NetworkOptimization, Rebalance]

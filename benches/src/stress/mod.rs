@@ -130,8 +130,16 @@ async fn stress(bench: &Bench, settings: &Settings, load: Load, window: Duration
     let processes = fleet.processes()?;
     ensure!(processes.len() == client.nodes().len(), "only these nodes are running: {processes:?}");
     let closed_loop = ClosedLoop { clients, length: window, seed: bench.seed, rate: None };
-    let mut run =
-        Run { cluster, traffic, load, closed_loop, processes, series: Series::default(), failed: 0, mean_rate: 0.0 };
+    let mut run = Run {
+        cluster,
+        traffic,
+        load,
+        closed_loop,
+        processes,
+        series: Series::default(),
+        failed: 0,
+        windows: Vec::new(),
+    };
     let rate = match settings.rate {
         Some(rate) => rate,
         None => run.half_of_top_rate((length / 10).min(Duration::from_mins(1))).await?,
@@ -148,8 +156,14 @@ async fn stress(bench: &Bench, settings: &Settings, load: Load, window: Duration
     let backup = backup.await.context("wait for the backup")?;
     remainder?;
 
-    let Run { traffic, series, failed, mean_rate, .. } = run;
-    println!("\n{load:?} load for {length:?} at {mean_rate:.0} of {rate} requests/s, {failed} failed or wrong\n");
+    let Run { traffic, series, failed, windows, .. } = run;
+    let mean_rate = windows.iter().map(|window| window.per_second).sum::<f64>() / f64::from(WINDOWS);
+    let lowest_rate = windows.iter().map(|window| window.per_second).fold(f64::INFINITY, f64::min);
+    let highest_p99 = windows.iter().map(|window| window.p99_ms).fold(0.0, f64::max);
+    println!("\n{load:?} load for {length:?} at {mean_rate:.0} of {rate} requests/s, {failed} failed or wrong");
+    println!(
+        "Of {WINDOWS} samples, the lowest rate is {lowest_rate:.0} requests/s and the highest p99 {highest_p99:.1} ms.\n"
+    );
     let grown = series.judge();
     traffic.check_all().await?;
     let [live, expired] = traffic.ttl_reads();
@@ -184,7 +198,7 @@ struct Run {
     processes: BTreeMap<String, u32>,
     series: Series,
     failed: u64,
-    mean_rate: f64,
+    windows: Vec<Measured>,
 }
 
 impl Run {
@@ -206,9 +220,9 @@ impl Run {
     async fn sample(&mut self, windows: Range<u32>) -> anyhow::Result<()> {
         for window in windows {
             let measured = self.drive(self.closed_loop.length).await?;
-            self.mean_rate += measured.per_second / f64::from(WINDOWS);
             self.series.push("p99, ms".to_owned(), P99_MS, measured.p99_ms);
             let mut progress = format!("{:.0} requests/s, p99 {:.1} ms", measured.per_second, measured.p99_ms);
+            self.windows.push(measured);
             let statuses = self.cluster.statuses().await;
             for (node, process) in &self.processes {
                 let (memory, descriptors) = usage(*process).with_context(|| format!("{node} has exited"))?;
