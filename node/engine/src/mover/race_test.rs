@@ -15,6 +15,10 @@ use crate::{
 };
 
 pub(crate) fn open(folder: &Path, tiers: usize) -> Engine {
+    open_with(folder, tiers, Environment::system(7))
+}
+
+pub(super) fn open_with(folder: &Path, tiers: usize, environment: Environment) -> Engine {
     let tier = |name: &str, rank, medium| {
         let mut spec = TierSpec::new(name, rank, medium, folder.join(name), 1 << 30);
         spec.settings.reserve_bytes = 1 << 20;
@@ -26,7 +30,7 @@ pub(crate) fn open(folder: &Path, tiers: usize) -> Engine {
     }
     let mut options = EngineOptions::new(all, 64 << 20);
     options.background_moves = false;
-    Engine::open(options, Environment::system(7)).unwrap()
+    Engine::open(options, environment).unwrap()
 }
 
 pub(crate) fn move_all(engine: &Engine, to: &str) {

@@ -2,16 +2,18 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::race_test::{move_all, open};
+use super::race_test::{move_all, open, open_with};
 use crate::classify::StuckRange;
 use crate::classify::age::ColdRange;
 use crate::policy::Policy;
-use crate::{Cancel, Durability, Engine, EngineError, KeyRange};
+use crate::{Cancel, Clock, CrashPoint, Durability, Engine, EngineError, Environment, KeyRange};
 
 /// Makes a key hot that was read from a tier, whether or not it is there.
 fn heat(engine: &Engine, key: &[u8], tier: usize) {
@@ -106,6 +108,51 @@ fn the_demotions_of_many_scattered_ranges_rewrite_their_tier_about_once() {
     let (left, rewritten) = (database.file_bytes(0), rewritten() - before);
     assert!(rewritten < stored, "compactions wrote {rewritten} bytes in a tier of {stored}");
     assert!(left < stored / 2, "{left} of {stored} bytes are still in use");
+}
+
+/// A clock that advances only at the end of a move.
+struct MoveClock {
+    per_move: Duration,
+    moves: AtomicU32,
+}
+
+impl Clock for MoveClock {
+    fn wall(&self) -> Duration {
+        self.monotonic()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.per_move * self.moves.load(Ordering::SeqCst)
+    }
+
+    fn sleep(&self, duration: Duration) {
+        std::thread::sleep(duration);
+    }
+}
+
+/// Demotes three ranges of one small file, each with enough deletes to be due, and counts their compactions.
+fn compactions_of_three_ranges(per_move: Duration) -> u32 {
+    let folder = tempfile::tempdir().unwrap();
+    let (clock, compactions) = (Arc::new(MoveClock { per_move, moves: 0.into() }), Arc::new(AtomicU32::new(0)));
+    let mut environment = Environment { clock: clock.clone(), ..Environment::system(7) };
+    let counted = Arc::clone(&compactions);
+    environment.crash_hook = Some(Arc::new(move |point| {
+        clock.moves.fetch_add(u32::from(point == CrashPoint::MoveDone), Ordering::SeqCst);
+        counted.fetch_add(u32::from(point == CrashPoint::DeletesDue), Ordering::SeqCst);
+        Ok(())
+    }));
+    let engine = open_with(folder.path(), 2, environment);
+    (0..27_000).for_each(|key| _ = engine.put(format!("{key:05}").as_bytes(), b"v", Durability::Wal).unwrap());
+    engine.storage().compact(0, &KeyRange::all()).unwrap();
+    let bytes = engine.storage().database.file_bytes(0) / 3;
+    let cold = [("", "09"), ("09", "18"), ("18", "")].map(|(start, end)| ColdRange { bytes, ..down(start, end, 1) });
+    assert_eq!(engine.mover().carry_out_all(&cold).unwrap().records, 27_000);
+    compactions.load(Ordering::SeqCst)
+}
+
+#[test]
+fn small_ranges_share_a_compaction_unless_their_moves_are_slow() {
+    assert_eq!([Duration::ZERO, Duration::from_secs(30)].map(compactions_of_three_ranges), [1, 3]);
 }
 
 #[test]
