@@ -1,13 +1,17 @@
-//! Runs the `thermoctl` and `redis-cli` commands of the getting-started pages. Only the cluster's address and directory differ.
+//! Runs the commands of the getting-started pages that begin with `thermoctl`, `redis-cli` or `grpcurl`.
+//! Only addresses and directories differ.
 //!
 //! In a `console` block, a command must also print the lines that follow it, except those with a digit or `...`, which vary.
-//! `make test-install` runs install.md.
+//! `make test-install` runs install.md, and `scripts/grpc-examples` the programs of clients.md.
 
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use thermocline_fleet::local::{Layout, NodeAddresses};
-use thermocline_harness::{Cluster, exports, stdout_of, until};
+use thermocline_harness::{Cluster, Signal, Valkey, exports, stdout_of, until};
+
+use crate::cutover::follower::Follower;
+use crate::structures::connection::Connection;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
@@ -19,6 +23,7 @@ thermoctl() {
     timeout --foreground 5m "$THERMOCTL" "$@"
 }
 redis-cli() { command redis-cli -e --no-raw -h "$ADDRESS" -p "$REDIS_PORT" "$@"; }
+grpcurl() { "$TOOLS/grpcurl" -max-time 60 "${@/127.0.0.1/$ADDRESS}"; }
 "#;
 
 #[derive(Debug)]
@@ -44,7 +49,7 @@ fn examples(page: &str) -> Vec<Example> {
             }
         }
     }
-    found.retain(|example| matches!(example.command.split(' ').next(), Some("thermoctl" | "redis-cli")));
+    found.retain(|example| matches!(example.command.split(' ').next(), Some("thermoctl" | "redis-cli" | "grpcurl")));
     found
 }
 
@@ -63,19 +68,38 @@ fn run(cluster: &Cluster, command: &str) -> Result<String> {
     Ok(printed)
 }
 
-fn follow(cluster: &Cluster, page: &str) -> Result<()> {
+/// Starts a `thermoctl` command that runs until Ctrl-C.
+fn start(cluster: &Cluster, command: &str) -> Result<Follower> {
+    Follower::spawn(cluster.command().args(command.split_whitespace().skip(1)))
+}
+
+fn read(page: &str) -> Result<Vec<Example>> {
     let examples = examples(&std::fs::read_to_string(format!("{ROOT}/{page}")).context(page.to_owned())?);
     ensure!(!examples.is_empty(), "{page} has no commands");
-    for Example { command, output } in examples {
-        let printed = run(cluster, &command).with_context(|| format!("{page}: {command}"))?;
-        print!("$ {command}\n{printed}");
-        let varies = |line: &str| line.is_empty() || line.contains("...") || line.contains(char::is_numeric);
-        for expected in output.iter().filter(|line| !varies(line)) {
-            let is_printed = printed.lines().any(|line| line.split_whitespace().eq(expected.split_whitespace()));
-            ensure!(is_printed, "{page}: `{command}` does not print {expected:?}");
-        }
+    Ok(examples)
+}
+
+fn check(Example { command, output }: &Example, printed: &str) -> Result<()> {
+    print!("$ {command}\n{printed}");
+    let varies = |line: &str| line.is_empty() || line.contains("...") || line.contains(char::is_numeric);
+    for expected in output.iter().filter(|line| !varies(line)) {
+        let is_printed = printed.lines().any(|line| line.split_whitespace().eq(expected.split_whitespace()));
+        ensure!(is_printed, "`{command}` does not print {expected:?}");
     }
     Ok(())
+}
+
+fn follow(cluster: &Cluster, page: &str) -> Result<()> {
+    for example in read(page)? {
+        check(&example, &run(cluster, &example.command).with_context(|| format!("{page}: {}", example.command))?)?;
+    }
+    Ok(())
+}
+
+fn default_cluster() -> Result<Cluster> {
+    let cluster = Cluster::new()?;
+    run(&cluster, "thermoctl local up")?;
+    Ok(cluster)
 }
 
 #[test]
@@ -100,9 +124,74 @@ fn the_local_guide_works_as_written() -> Result<()> {
 #[suite::slow]
 #[test]
 fn the_guide_to_records_works_on_the_default_cluster() -> Result<()> {
-    let cluster = Cluster::new()?;
-    run(&cluster, "thermoctl local up")?;
+    let cluster = default_cluster()?;
     // Without --yes, this only prints a plan.
     until("every node has a trusted time", || run(&cluster, "thermoctl clocks reset --shift-ttls-up-to 30d"))?;
     follow(&cluster, "docs/get-started/records.md")
+}
+
+#[suite::slow]
+#[test]
+fn the_guide_to_clients_works_on_the_default_cluster() -> Result<()> {
+    let tools = stdout_of(Command::new(format!("{ROOT}/scripts/tools")).arg("grpcurl"))?;
+    let cluster = default_cluster()?;
+    let mut printed = String::new();
+    for example in read("docs/get-started/clients.md")? {
+        printed = run(&cluster, &format!("TOOLS='{}'\n{}", tools.trim(), example.command))?;
+        check(&example, &printed)?;
+    }
+    assert!(printed.contains(r#""value": "aGVsbG8=""#), "{printed}");
+    Ok(())
+}
+
+#[suite::slow]
+#[test]
+fn the_guide_to_the_change_feed_works_on_the_default_cluster() -> Result<()> {
+    let cluster = default_cluster()?;
+    for Example { command, output } in read("docs/get-started/watch.md")? {
+        run(&cluster, "thermoctl put orders/1 open")?;
+        let mut watch = start(&cluster, &command)?;
+        watch.until_it_prints("open")?;
+        run(&cluster, "thermoctl put orders/1 paid; redis-cli DEL orders/1")?;
+        watch.until_it_prints("DELETE")?;
+        watch.process.signal(Signal::INT)?;
+        watch.exits(130, &[&output.join("\n"), "--resume"])?;
+    }
+    Ok(())
+}
+
+#[suite::slow]
+#[test]
+fn the_guide_to_imports_works_on_the_default_cluster() -> Result<()> {
+    const FILES: &str = r#"
+        printf 'key,value\nlogs/1,started\n' >records.csv
+        echo '{"key": "greeting", "value": "hello"}' | gzip >records.jsonl.gz
+        printf 'id,name\n7,lamp\n' >products.csv
+    "#;
+    let (cluster, valkey, directory) = (default_cluster()?, Valkey::start()?, tempfile::tempdir()?);
+    let run_there = |command: &str| run(&cluster, &format!("cd '{}'\n{command}", directory.path().display()));
+    let mut source = Connection::open(valkey.address)?;
+    // The file and the server hold different keys.
+    let cli = format!("command redis-cli -e -p {}", valkey.address.port());
+    run_there(&format!("{FILES}{cli} CONFIG SET repl-diskless-sync-delay 0; {cli} SET saved 1; {cli} --rdb dump.rdb"))?;
+    run_there(&format!("{cli} RENAME saved served"))?;
+
+    for example in read("docs/get-started/import.md")? {
+        let command = example.command.replace("cache:6379", &valkey.address.to_string());
+        let printed = if command.contains("--follow") {
+            assert_eq!(run(&cluster, "redis-cli EXISTS logs/1 greeting 7 saved served")?, "(integer) 5\n");
+            // A cutover counts the keys of the earlier imports as a difference.
+            run(&cluster, "redis-cli FLUSHALL")?;
+            let mut follower = start(&cluster, &command)?;
+            follower.catch_up(&mut source)?;
+            follower.process.signal(Signal::INT)?;
+            follower.exits(0, &[])?
+        } else {
+            run_there(&command)?
+        };
+        check(&example, &printed)?;
+    }
+    assert_eq!(run_there("cat logs.csv")?.lines().collect::<Vec<_>>(), ["key,value", "logs/1,started"]);
+    assert_eq!(run(&cluster, "redis-cli KEYS '*'")?, "1) \"served\"\n");
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! A running `thermoctl import --follow`.
+//! A running `thermoctl import --follow` or `thermoctl watch`.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -46,7 +46,7 @@ impl Follower {
             if is_done(self)? {
                 return Ok(());
             }
-            ensure!(!has_exited && start.elapsed() < TIMEOUT, "the import has exited or hangs:\n{}", self.output()?);
+            ensure!(!has_exited && start.elapsed() < TIMEOUT, "thermoctl has exited or hangs:\n{}", self.output()?);
             std::thread::sleep(Duration::from_millis(50));
         }
     }

@@ -1,6 +1,6 @@
 //! `thermoctl import --follow` from a real Valkey. `CUTOVER_MIB` sets the size of the source in the first test.
 
-mod follower;
+pub mod follower;
 mod workload;
 
 use std::time::{Duration, Instant};
