@@ -11,10 +11,13 @@ use super::{
     Clocks, DAY, HOUR, NODES, YEAR, await_reply, await_state, check_new_expiries, count, fill, redis, restart, tomorrow,
 };
 
+fn sum_of_nodes(cluster: &Cluster, series: &str) -> Result<f64> {
+    NODES.iter().map(|node| cluster.metric(node, series)).sum()
+}
+
 fn await_replicas_ahead(cluster: &Cluster, expected: f64) -> Result<()> {
     until("the replicas in the future are counted", || {
-        let ahead = NODES.iter().map(|node| cluster.metric(node, "thermocline_replicas_clock_ahead"));
-        let ahead = ahead.sum::<Result<f64>>()?;
+        let ahead = sum_of_nodes(cluster, "thermocline_replicas_clock_ahead")?;
         ensure!(ahead == expected, "{ahead} replicas");
         Ok(())
     })
@@ -24,6 +27,14 @@ fn await_replicas_ahead(cluster: &Cluster, expected: f64) -> Result<()> {
 fn totals(report: &Value) -> [u64; 3] {
     let shards = || report["shards"].as_array().into_iter().flatten();
     ["deleted", "shifted", "kept"].map(|field| shards().filter_map(|shard| shard["records"][field].as_u64()).sum())
+}
+
+/// Checks that a reset deletes each of the two expired records that the sweeper has not deleted. Returns the shifted and the kept.
+fn check_deleted(cluster: &Cluster, report: &Value) -> Result<[u64; 2]> {
+    let [deleted, shifted, kept] = totals(report);
+    let swept = sum_of_nodes(cluster, "thermocline_sweep_expired_records_total")? as u64;
+    ensure!(deleted <= 2 && deleted + swept >= 2, "the sweeper deleted {swept} records: {report:#}");
+    Ok([shifted, kept])
 }
 
 /// The `DUMP` payload of Valkey 9 for a hash with one field that has this deadline.
@@ -36,12 +47,18 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
     let (clocks, cluster) = Clocks::start(Spec::default().paused(), YEAR)?;
     let (client, node) = (cluster.client().await?, NODES[0]);
     cluster.split("m")?;
-    // Among so many records, the sweeper leaves the expired ones for hours.
+    // Among so many records, the sweeper leaves the expired ones for hours, unless the leader changes: a new one sweeps at once.
     fill(&client, "k/", 3000, Expiry::Never).await?;
+    await_reply(&cluster, node, &format!("HSET hash f v; EXPIRE hash {DAY}"), "1")?;
+    // The first TTL starts a sweep. A field that is written during it would be swept a second after its deadline.
+    until("the first sweep has counted the records", || {
+        let scanned = sum_of_nodes(&cluster, "thermocline_sweep_scanned_records_total")?;
+        ensure!(scanned >= 3000.0, "{scanned} records");
+        Ok(())
+    })?;
     for command in ["SET k/1500/gone v EX 3", "SET k/2500/gone v EX 3", "SET session v EX 3600"] {
         await_reply(&cluster, node, command, "OK")?;
     }
-    await_reply(&cluster, node, &format!("HSET hash f v; EXPIRE hash {DAY}"), "1")?;
     let large = "x".repeat(9000);
     for (key, value) in [("k/1500/small", "v"), ("k/1500/large", large.as_str())] {
         let script =
@@ -84,10 +101,10 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
 
     let reset = |more: &[&str]| until("the nodes agree", || cluster.run(&[&["clocks", "reset"], more].concat()));
     let plan = reset(&[])?;
-    assert_eq!((totals(&plan), &plan["reset"]), ([2, 0, 5], &json!(false)), "{plan:#}");
+    assert_eq!((check_deleted(&cluster, &plan)?, &plan["reset"]), ([0, 5], &json!(false)), "{plan:#}");
     check_refusals().await?;
     let done = reset(&["--shift-ttls-up-to", "2d", "--yes"])?;
-    assert_eq!((totals(&done), &done["reset"]), ([2, 4, 1], &json!(true)), "{done:#}");
+    assert_eq!((check_deleted(&cluster, &done)?, &done["reset"]), ([4, 1], &json!(true)), "{done:#}");
     await_replicas_ahead(&cluster, 0.0)?;
     assert_eq!(reset(&["--yes"])?["shards"], json!([]));
     for (key, ttl) in [("session", 3600), ("hash", DAY), ("licence", 2 * YEAR)] {
