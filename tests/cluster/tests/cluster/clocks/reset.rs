@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
 use thermocline_client::{Batch, Expiry, KeyRange};
 use thermocline_harness::{Cluster, Spec, until};
@@ -11,13 +11,9 @@ use super::{
     Clocks, DAY, HOUR, NODES, YEAR, await_reply, await_state, check_new_expiries, count, fill, redis, restart, tomorrow,
 };
 
-fn sum_of_nodes(cluster: &Cluster, series: &str) -> Result<f64> {
-    NODES.iter().map(|node| cluster.metric(node, series)).sum()
-}
-
 fn await_replicas_ahead(cluster: &Cluster, expected: f64) -> Result<()> {
     until("the replicas in the future are counted", || {
-        let ahead = sum_of_nodes(cluster, "thermocline_replicas_clock_ahead")?;
+        let ahead = cluster.total("thermocline_replicas_clock_ahead")?;
         ensure!(ahead == expected, "{ahead} replicas");
         Ok(())
     })
@@ -29,14 +25,6 @@ fn totals(report: &Value) -> [u64; 3] {
     ["deleted", "shifted", "kept"].map(|field| shards().filter_map(|shard| shard["records"][field].as_u64()).sum())
 }
 
-/// Checks that a reset deletes each of the two expired records that the sweeper has not deleted. Returns the shifted and the kept.
-fn check_deleted(cluster: &Cluster, report: &Value) -> Result<[u64; 2]> {
-    let [deleted, shifted, kept] = totals(report);
-    let swept = sum_of_nodes(cluster, "thermocline_sweep_expired_records_total")? as u64;
-    ensure!(deleted <= 2 && deleted + swept >= 2, "the sweeper deleted {swept} records: {report:#}");
-    Ok([shifted, kept])
-}
-
 /// The `DUMP` payload of Valkey 9 for a hash with one field that has this deadline.
 fn hash_payload(at_ms: u64) -> Vec<u8> {
     thermocline_structures::rdb::seal([&b"\x16\x01\x01f\x01v"[..], &at_ms.to_le_bytes()].concat(), 80).into()
@@ -44,15 +32,25 @@ fn hash_payload(at_ms: u64) -> Vec<u8> {
 
 /// Leaves two shards a year ahead, checks what they refuse, and resets them.
 async fn future_and_reset() -> Result<(Clocks, Cluster)> {
+    for _ in 0..3 {
+        if let Some(reset) = try_future_and_reset().await? {
+            return Ok(reset);
+        }
+    }
+    bail!("the sweeper deleted the expired records before the reset, in three of three attempts")
+}
+
+/// `None` if the sweeper deleted an expired record before the reset could, as a new leader's does.
+async fn try_future_and_reset() -> Result<Option<(Clocks, Cluster)>> {
     let (clocks, cluster) = Clocks::start(Spec::default().paused(), YEAR)?;
     let (client, node) = (cluster.client().await?, NODES[0]);
     cluster.split("m")?;
-    // Among so many records, the sweeper leaves the expired ones for hours, unless the leader changes: a new one sweeps at once.
+    // Among so many records, the sweeper leaves the expired ones for hours.
     fill(&client, "k/", 3000, Expiry::Never).await?;
     await_reply(&cluster, node, &format!("HSET hash f v; EXPIRE hash {DAY}"), "1")?;
-    // The first TTL starts a sweep. A field that is written during it would be swept a second after its deadline.
+    // The first hash starts the shard's clock, and with it a sweep. A field written during that would be swept a second after its deadline.
     until("the first sweep has counted the records", || {
-        let scanned = sum_of_nodes(&cluster, "thermocline_sweep_scanned_records_total")?;
+        let scanned = cluster.total("thermocline_sweep_scanned_records_total")?;
         ensure!(scanned >= 3000.0, "{scanned} records");
         Ok(())
     })?;
@@ -101,10 +99,13 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
 
     let reset = |more: &[&str]| until("the nodes agree", || cluster.run(&[&["clocks", "reset"], more].concat()));
     let plan = reset(&[])?;
-    assert_eq!((check_deleted(&cluster, &plan)?, &plan["reset"]), ([0, 5], &json!(false)), "{plan:#}");
     check_refusals().await?;
     let done = reset(&["--shift-ttls-up-to", "2d", "--yes"])?;
-    assert_eq!((check_deleted(&cluster, &done)?, &done["reset"]), ([4, 1], &json!(true)), "{done:#}");
+    if cluster.total("thermocline_sweep_expired_records_total")? > 0.0 {
+        return cluster.finish().map(|()| None);
+    }
+    assert_eq!((totals(&plan), &plan["reset"]), ([2, 0, 5], &json!(false)), "{plan:#}");
+    assert_eq!((totals(&done), &done["reset"]), ([2, 4, 1], &json!(true)), "{done:#}");
     await_replicas_ahead(&cluster, 0.0)?;
     assert_eq!(reset(&["--yes"])?["shards"], json!([]));
     for (key, ttl) in [("session", 3600), ("hash", DAY), ("licence", 2 * YEAR)] {
@@ -119,7 +120,7 @@ async fn future_and_reset() -> Result<(Clocks, Cluster)> {
     assert_eq!(redis(&cluster, node, "HGET hash f")?, "v");
     await_reply(&cluster, node, "EXISTS k/1500/gone k/2500/gone", "0")?;
     check_new_expiries(&cluster, node)?;
-    Ok((clocks, cluster))
+    Ok(Some((clocks, cluster)))
 }
 
 #[suite::slow]
