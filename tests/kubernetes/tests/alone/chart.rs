@@ -94,6 +94,7 @@ fn values_reach_the_objects_and_wrong_ones_are_refused_by_name() {
     }
 }
 
+/// `scripts/e2e` runs `make image` for a test whose name contains `the_image_that_users_make`.
 #[test]
 fn the_commands_that_the_page_has_for_the_chart_run_a_store_of_the_image_that_users_make() {
     let _reinstall = uninstall_operator();
